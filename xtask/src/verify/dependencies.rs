@@ -13,7 +13,7 @@ use crate::tree::{Package, Tree};
 use edges::EDGES;
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 25] = [
+const PURE: [&str; 26] = [
     "protocol",
     "detector",
     "synod",
@@ -39,6 +39,7 @@ const PURE: [&str; 25] = [
     "memcached",
     "commands",
     "cache",
+    "redis-cluster",
     "resharding",
     "mirror",
 ];

@@ -8,6 +8,8 @@
 //! | steps down, and says so | goes to the next leader | moves to the next leader, or closes if it is late |
 //! | is lost | the same if it only reads; otherwise the connection is closed | closes the connection |
 
+mod routed;
+
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::vec::Vec;
@@ -373,7 +375,7 @@ impl Connection {
         self.output_bytes >= if self.is_authenticated() { PAUSE_OUTPUT_BYTES } else { MAX_STRANGER_BYTES }
     }
 
-    fn gets_pushes(&self) -> bool {
+    pub fn gets_pushes(&self) -> bool {
         self.last.as_ref().is_some_and(|last| last.is_subscribed || last.is_tracking)
     }
 

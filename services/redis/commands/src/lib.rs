@@ -11,7 +11,7 @@
 //!
 //! | layer | files |
 //! |---|---|
-//! | behaviour | `registry`, `access`, `data`, `server`, `scripting`, and the files in `engine/` |
+//! | behaviour | `registry`, `routing`, `access`, `data`, `server`, `scripting`, and the files in `engine/` |
 //! | description of a command | `command` |
 //! | engine | `engine`, `environment`, `interpreter` |
 //! | state of the server | `session`, `settings`, `sharding`, `slow_log`, `statistics`, `topology`, `users` |
@@ -33,6 +33,7 @@ mod engine;
 mod environment;
 mod interpreter;
 mod registry;
+mod routing;
 mod scripting;
 mod server;
 mod session;
@@ -59,6 +60,7 @@ pub use interpreter::{
 pub use quorate_data::database::Counters;
 pub use registry::{commands, is_repeatable, keys_of, may_block, may_remove};
 pub use server::REDIS_VERSION;
+pub use session::identity::{Identity, resubscriptions};
 pub use session::{Origin, new_session, updated_user};
 pub use settings::{Durability, Reads, Settings};
 pub use sharding::ShardRole;

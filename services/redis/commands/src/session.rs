@@ -3,6 +3,8 @@
 //! The connection keeps the session as a list of encoded [changes](Change). Each answer appends to that list,
 //! so a long transaction does not cost quadratic time. The list is replaced once most of it is outdated.
 
+pub(crate) mod identity;
+
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

@@ -13,6 +13,9 @@ use quorate_commands::ClientId;
 /// Sessions report their progress with this precision.
 pub const PROGRESS_MS: u64 = 50;
 
+/// Buffers are charged in these units, so that small requests cost no lock.
+pub const CHARGE_UNIT_BYTES: usize = 64 << 10;
+
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
     pub bytes: u64,
@@ -22,6 +25,20 @@ pub struct Usage {
     pub progress_ms: Option<u64>,
     /// The buffers may hold the only copy of some data.
     pub has_removals: bool,
+}
+
+impl Usage {
+    /// Returns a client's next usage, from the sizes of all its buffers and of its output. While output
+    /// waits, only writing some of it is progress.
+    pub fn next(self, sizes: [usize; 2], is_idle: bool, has_written: bool, now_ms: u64) -> Usage {
+        let [bytes, output_bytes] = sizes.map(|bytes| (bytes / CHARGE_UNIT_BYTES * CHARGE_UNIT_BYTES) as u64);
+        let progress_ms = match output_bytes {
+            0 if !is_idle => None,
+            1.. if self.output_bytes > 0 && !has_written => self.progress_ms,
+            _ => Some(now_ms - now_ms % PROGRESS_MS),
+        };
+        Usage { bytes, output_bytes, progress_ms, ..self }
+    }
 }
 
 #[derive(Default)]

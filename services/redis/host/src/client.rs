@@ -14,7 +14,8 @@ use quorate_budget::{BulkWrites, Busy, Client, Standing};
 use quorate_node::ports::socket::Socket;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::session::{Progress, Session};
+use crate::endpoint::Endpoint;
+use crate::session::Progress;
 use crate::time::monotonic_ms;
 
 /// The input buffer grows by `BUFFER_BYTES` when it has less than `MIN_READ_BYTES` of room.
@@ -30,9 +31,9 @@ const MAX_SLICES: usize = 128;
 /// connection, and the client might then lose that reply.
 const LINGER: Duration = Duration::from_millis(200);
 
-struct Served {
+struct Served<E> {
     socket: Socket,
-    session: Session,
+    session: E,
     client: Client,
     bulk: BulkWrites,
     /// Keeps a client that has logged in from being evicted, however long it is idle.
@@ -41,7 +42,7 @@ struct Served {
     deadline_ms: Option<u64>,
 }
 
-pub async fn serve(socket: Socket, session: Session, client: Client) -> io::Result<()> {
+pub async fn serve(socket: Socket, session: impl Endpoint, client: Client) -> io::Result<()> {
     let mut served = Served {
         socket: socket.adopt()?,
         session,
@@ -60,13 +61,13 @@ pub async fn serve(socket: Socket, session: Session, client: Client) -> io::Resu
     Ok(())
 }
 
-impl Served {
+impl<E: Endpoint> Served<E> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         for _ in 0..ROUNDS {
-            let awaits_input = self.wants_input() && self.read(context)?.is_pending();
+            let awaits_input = self.session.wants_input() && self.read(context)?.is_pending();
             let progress = self.session.advance();
             self.update_standing();
-            let had_output = !self.session.connection.output().is_empty();
+            let had_output = !self.session.output().is_empty();
             let has_written = had_output && self.write(context)?.is_ready();
             // TLS has a buffer of its own.
             let is_flushed = Pin::new(&mut self.socket).poll_flush(context)?.is_ready();
@@ -78,7 +79,10 @@ impl Served {
                 Progress::Waiting(until_ms) => until_ms,
                 Progress::Sent => continue,
             };
-            if !has_written && (awaits_input || !self.wants_input()) && self.session.park(until_ms, context) {
+            if !has_written
+                && (awaits_input || !self.session.wants_input())
+                && self.session.park(until_ms, context)
+            {
                 return Poll::Pending;
             }
         }
@@ -86,28 +90,25 @@ impl Served {
         Poll::Pending
     }
 
-    fn wants_input(&self) -> bool {
-        !self.session.has_input_ended
-            && self.session.connection.wants_input()
-            && self.session.paused_until_ms().is_none()
-    }
-
     fn read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let input = self.session.connection.input();
+        let input = self.session.input();
         if input.capacity() - input.len() < MIN_READ_BYTES {
             input.reserve(BUFFER_BYTES);
         }
         let read = pin!(self.socket.read_buf(&mut input.limit(ROUND_BYTES))).poll(context);
-        self.session.has_input_ended = match std::task::ready!(read) {
+        let has_ended = match std::task::ready!(read) {
             // Many clients close the socket without sending TLS's `close_notify`.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => true,
             read => read? == 0,
         };
+        if has_ended {
+            self.session.end_input();
+        }
         Poll::Ready(Ok(()))
     }
 
     fn write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let output = self.session.connection.output();
+        let output = self.session.output();
         let bytes = output.iter().take(MAX_SLICES).map(|bytes| bytes.len()).sum();
         std::task::ready!(self.bulk.poll_turn(bytes, context));
         let socket = Pin::new(&mut self.socket);
@@ -118,14 +119,14 @@ impl Served {
             socket.poll_write_vectored(context, &slices)
         };
         let count = std::task::ready!(written)?;
-        self.session.connection.on_written(count);
+        self.session.on_written(count);
         self.bulk.on_written(count);
         self.deadline_ms = None;
         Poll::Ready(if count == 0 { Err(ErrorKind::WriteZero.into()) } else { Ok(()) })
     }
 
     fn update_standing(&mut self) {
-        let is_known = self.session.connection.is_authenticated();
+        let is_known = self.session.is_authenticated();
         if is_known != self.login.is_some() {
             self.login = is_known.then(|| self.client.begin_request());
             self.client.set_standing(if is_known { Standing::Known } else { Standing::Stranger });

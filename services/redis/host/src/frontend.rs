@@ -1,17 +1,20 @@
 //! Hands the connections to a cache's port to the threads of caches.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use quorate_budget::{Connections, Standing, Timeouts};
-use quorate_commands::Origin;
+use quorate_budget::{Client, Connections, Standing, Timeouts};
+use quorate_commands::{ClientId, Origin};
 use quorate_node::descriptors::ConnectionBudget;
 use quorate_node::panics::contain_future;
+use quorate_node::ports::socket::Socket;
 use quorate_node::ports::{Accepted, Frontend};
 use quorate_node::{NodeContext, Task};
 
 use crate::meter::Meter;
 use crate::route::{Mail, Route};
+use crate::routed::Routed;
 use crate::session::Session;
 use crate::shared::Shared;
 
@@ -38,6 +41,30 @@ pub struct CacheFrontend {
     pub connections: Arc<Connections>,
 }
 
+impl CacheFrontend {
+    /// Returns the task that serves a connection, unless the cache has been deleted.
+    fn start(
+        &self,
+        id: ClientId,
+        origin: Origin,
+        socket: Socket,
+        client: Client,
+    ) -> Option<Task<'static, io::Result<()>>> {
+        let meter = Some(Meter::new(&self.shared.cluster, self.route.group)?);
+        let is_sharded = || self.shared.cluster.directory().shard_map(self.route.group).is_some();
+        if is_sharded() {
+            let mut routed = Routed::new(&self.shared, &self.route, id, origin);
+            routed.meter = meter;
+            return Some(Box::pin(crate::client::serve(socket, routed, client)));
+        }
+        let mut session = Session::new(&self.route, id, origin);
+        session.meter = meter;
+        // Only a later change reaches the session as mail.
+        session.has_input_ended = is_sharded();
+        Some(Box::pin(crate::client::serve(socket, session, client)))
+    }
+}
+
 impl Frontend for CacheFrontend {
     fn connections(&self) -> &Arc<Connections> {
         &self.connections
@@ -51,16 +78,10 @@ impl Frontend for CacheFrontend {
             let text = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port()).to_string();
             let [address, local_address] = socket.addresses().map(|both| both.map(text)).unwrap_or_default();
             let id = self.shared.new_id();
-            let mut session =
-                Session::new(&self.route, id, Origin { address, local_address, is_operator: false });
+            let origin = Origin { address, local_address, is_operator: false };
             let client = open.client();
-            session.meter = Meter::new(&self.shared.cluster, self.route.group);
-            if session.meter.is_none() {
-                return;
-            }
-            let thread = self.shared.threads().near(self.route.home, id);
-            let served =
-                thread.spawn(contain_future(Box::pin(crate::client::serve(socket, session, client.clone()))));
+            let Some(serve) = self.start(id, origin, socket, client.clone()) else { return };
+            let served = self.shared.threads().near(self.route.home, id).spawn(contain_future(serve));
             let evict = async {
                 client.ended().await;
                 self.route.post(id, Mail::Abort);

@@ -9,6 +9,7 @@
 //! | module | there is one for each | it holds |
 //! |---|---|---|
 //! | `client`, `session` | connection | the socket; the `Connection` |
+//! | `routed` | connection to a sharded cache | the `Router`, in place of a `session` |
 //! | `route` | cache, also without a replica here | its leader, and this member's sessions |
 //! | `runner`, `journal` | replica | the `Cache`; the group's state |
 //! | `link` | other member and direction | a tunnel |
@@ -26,6 +27,7 @@ mod addresses;
 mod audit;
 mod buffers;
 mod client;
+mod endpoint;
 mod environment;
 mod export;
 mod figures;
@@ -42,12 +44,14 @@ mod pushes;
 mod reports;
 mod resharding;
 mod route;
+mod routed;
 mod runner;
 mod service;
 mod session;
 mod shared;
 mod threads;
 mod time;
+mod topology;
 mod transit;
 mod waiting;
 mod warnings;

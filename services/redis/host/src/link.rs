@@ -123,13 +123,17 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future
             Message::Response { group, client, attachment, response } => {
                 shared.route(group).deliver(client, attachment, response);
             }
-            Message::Claim { group, round } => shared.route(group).set_claim(member, round, target()),
-            Message::Reset { group } => shared.route(group).broadcast(&Mail::Reset(member)),
+            Message::Claim { group, round } => {
+                shared.route(group).set_claim(member, round, target());
+                shared.update_topology(group);
+            }
+            Message::Reset { group } => shared.route(group).broadcast(&Mail::Reset { group, member }),
             Message::UnmetSettings { group, text } => *shared.route(group).unmet_settings.lock() = text,
             Message::Stall { group, text } => *shared.route(group).stall.lock() = text,
             Message::Health(health) => {
                 shared.health.lock().insert(member, health);
                 shared.apply_disk_reports();
+                shared.update_topologies();
             }
             _ => return Err(UNEXPECTED),
         }
@@ -145,6 +149,7 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future
         route.set_claim(member, None, target());
         route.broadcast(&Mail::Lost(member));
     }
+    shared.update_topologies();
     // Free the queued messages now, because idle sessions keep the link alive.
     *link.outbox.lock() = Outbox::default();
 }

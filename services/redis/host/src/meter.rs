@@ -18,6 +18,8 @@ use quorate_resp::split_request;
 /// How long a connection goes by the quotas that it has read.
 const REFRESH_MS: u64 = 1_000;
 
+pub const TOO_MANY_CONNECTIONS: &str = "ERR max number of clients reached: the application is at its quota";
+
 pub struct Meter {
     cluster: Arc<Cluster>,
     cache: String,
@@ -66,6 +68,23 @@ impl Meter {
             let count =
                 std::iter::successors(Some(requests), |rest| split_request(rest, &mut words)).count() - 1;
             let pause_ms = tenant.charge(*rate, count as u32, Instant::now()).as_millis() as u64;
+            self.paused_until_ms = (pause_ms > 0).then_some(now_ms + pause_ms);
+        }
+        is_admitted
+    }
+
+    /// Like [`count`](Self::count), for a router, which knows its user and counts its requests.
+    pub fn count_for(&mut self, user: &[u8], count: u32, now_ms: u64) -> bool {
+        self.paused_until_ms.take_if(|until_ms| *until_ms <= now_ms);
+        if self.user != user {
+            self.user = user.to_vec();
+            self.refresh_ms = 0;
+        } else if count == 0 {
+            return true;
+        }
+        let is_admitted = now_ms < self.refresh_ms || self.refresh(now_ms);
+        if let Some((tenant, rate @ 1..)) = &self.tenant {
+            let pause_ms = tenant.charge(*rate, count, Instant::now()).as_millis() as u64;
             self.paused_until_ms = (pause_ms > 0).then_some(now_ms + pause_ms);
         }
         is_admitted

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
+use quorate_cache::{Address, Request};
 use quorate_commands::{ClientId, Response, ShardRole};
 use quorate_node::groups::GroupId;
+use quorate_redis_cluster::Topology;
 
 use crate::buffers::{Buffers, Usage};
 use crate::holders::Holders;
@@ -38,6 +40,15 @@ pub enum Target {
     Remote(Arc<Link>),
 }
 
+impl Target {
+    pub fn send(&self, group: GroupId, client: ClientId, attachment: u32, request: Request) {
+        match self {
+            Target::Local(runner) => runner.submit(Address { link: LOCAL_LINK, client, attachment }, request),
+            Target::Remote(link) => link.send(Message::Request { group, client, attachment, request }),
+        }
+    }
+}
+
 /// A member's claim to lead a cache.
 #[derive(Clone)]
 pub struct Claim {
@@ -50,6 +61,7 @@ pub struct Claim {
 #[derive(Clone)]
 pub enum Mail {
     Response {
+        group: GroupId,
         attachment: u32,
         response: Response,
         _charge: Option<Arc<Charge>>,
@@ -58,7 +70,18 @@ pub enum Mail {
     /// The link to the member with the given id is broken.
     Lost(u64),
     /// The replica on the given member has forgotten its clients, and their calls must not be repeated.
-    Reset(u64),
+    Reset {
+        group: GroupId,
+        member: u64,
+    },
+    /// The cache's topology has changed.
+    Topology {
+        is_sharded: bool,
+    },
+    /// The outcome of copying the first shard's users, settings and code to the other shards.
+    Shared(Result<(), String>),
+    /// The group has been deleted, or the member stops.
+    Deleted(GroupId),
     /// Answer the requests that have been read, and then close.
     Drain,
     /// Close, if the client has been refused for lack of a password.
@@ -81,6 +104,8 @@ pub struct Route {
     pub stall: Mutex<String>,
     pub shard_role: Mutex<ShardRole>,
     pub runner: Mutex<Option<Arc<Runner>>>,
+    /// Only a first shard has one. It is locked before the tables of `Shared`, and before any `state`.
+    pub topology: Mutex<Option<Arc<Topology>>>,
     /// The disk of one of the replicas is nearly full.
     pub is_disk_full: AtomicBool,
     /// This cache's part of the member's memory for buffers.
@@ -109,8 +134,8 @@ struct State {
 }
 
 impl State {
-    fn leader(&self) -> Mail {
-        Mail::Leader(self.claims.iter().max_by_key(|claim| claim.round).cloned())
+    fn leader(&self) -> Option<Claim> {
+        self.claims.iter().max_by_key(|claim| claim.round).cloned()
     }
 
     fn broadcast(&self, mail: &Mail) {
@@ -141,6 +166,7 @@ impl Route {
             stall: Mutex::default(),
             shard_role: Mutex::default(),
             runner: Mutex::default(),
+            topology: Mutex::default(),
             is_disk_full: false.into(),
             buffer_share: MIN_BUFFER_BYTES.into(),
             can_report_congestion: false.into(),
@@ -168,12 +194,20 @@ impl Route {
         !self.state.lock().claims.is_empty()
     }
 
+    pub fn leader(&self) -> Option<Claim> {
+        self.state.lock().leader()
+    }
+
     pub fn join(&self, client: ClientId) -> Arc<Mailbox<Mail>> {
-        let mailbox = Arc::new(Mailbox::default());
-        let mut state = self.state.lock();
-        mailbox.post(if state.is_closed { Mail::Abort } else { state.leader() });
-        state.sessions.insert(client, Arc::clone(&mailbox));
+        let mailbox = Arc::default();
+        self.join_with(client, &mailbox);
         mailbox
+    }
+
+    pub fn join_with(&self, client: ClientId, mailbox: &Arc<Mailbox<Mail>>) {
+        let mut state = self.state.lock();
+        mailbox.post(if state.is_closed { Mail::Deleted(self.group) } else { Mail::Leader(state.leader()) });
+        state.sessions.insert(client, Arc::clone(mailbox));
     }
 
     pub fn has_session(&self, client: ClientId) -> bool {
@@ -207,7 +241,7 @@ impl Route {
             }
             _ => is_counted.then(|| Arc::new(transit.charge(size))),
         };
-        mailbox.post(Mail::Response { attachment, response, _charge: charge });
+        mailbox.post(Mail::Response { group: self.group, attachment, response, _charge: charge });
     }
 
     pub fn transit(&self) -> Transit<'_> {
@@ -262,7 +296,7 @@ impl Route {
         if !state.is_closed {
             state.claims.extend(round.map(|round| Claim { member, round, target }));
             self.report_congestion(&state);
-            state.broadcast(&state.leader());
+            state.broadcast(&Mail::Leader(state.leader()));
         }
     }
 
@@ -321,7 +355,7 @@ impl Route {
     pub fn close(&self) {
         let closed = State { is_closed: true, ..State::default() };
         let before = std::mem::replace(&mut *self.state.lock(), closed);
-        before.broadcast(&Mail::Abort);
+        before.broadcast(&Mail::Deleted(self.group));
     }
 }
 

@@ -24,6 +24,7 @@ use quorate_node::{Cluster, Service};
 use quorate_protocol::NodeId;
 use quorate_storage::{StorageError, Store};
 
+use crate::endpoint::Endpoint;
 use crate::export::{self, ExportCalls, Exports};
 use crate::frontend::{self, CacheFrontend};
 use crate::holders::Holders;
@@ -31,6 +32,7 @@ use crate::journal::JournalHost;
 use crate::link;
 use crate::resharding;
 use crate::route::Route;
+use crate::routed::Routed;
 use crate::runner::Runner;
 use crate::session::{Progress, Session};
 use crate::shared::Shared;
@@ -92,6 +94,17 @@ impl RedisService {
         resharding::prepare(&self.shared, cache).await.map_err(Unavailable)
     }
 
+    /// Like [`execute`](Self::execute), through a proxy over all shards of the cache whose first is `group`.
+    ///
+    /// # Errors
+    /// Fails if the cache is deleted, or does not answer in time. A shard that fails causes error replies.
+    pub async fn execute_routed(&self, group: GroupId, requests: Bytes) -> Result<Bytes, Unavailable> {
+        let route = self.shared.route(group);
+        let origin = Origin { is_operator: true, ..Origin::default() };
+        let proxy = Routed::proxy(&self.shared, &route, self.shared.new_id(), origin);
+        self.shared.converse(&route, proxy, &requests).await
+    }
+
     /// Returns a part of a cache's journal from one of its `replicas`, and the cursor of the next part. The
     /// cursors before the first part and after the last are empty.
     ///
@@ -135,8 +148,16 @@ impl Shared {
     pub async fn execute(self: &Arc<Self>, group: GroupId, requests: Bytes) -> Result<Bytes, Unavailable> {
         let route = self.route(group);
         let origin = Origin { is_operator: true, ..Origin::default() };
-        let mut session = Session::new(&route, self.new_id(), origin);
-        session.connection.input().extend_from_slice(&requests);
+        self.converse(&route, Session::new(&route, self.new_id(), origin), &requests).await
+    }
+
+    async fn converse(
+        self: &Arc<Self>,
+        route: &Route,
+        mut session: impl Endpoint + Send + 'static,
+        requests: &[u8],
+    ) -> Result<Bytes, Unavailable> {
+        session.input().extend_from_slice(requests);
         let replies = async { tokio::time::timeout(EXECUTE_TIMEOUT, collect_replies(session)).await };
         match self.threads().get(route.home).spawn(replies).await {
             Ok(Ok(replies)) => replies.map_err(|why| Unavailable(why.into())),
@@ -146,17 +167,17 @@ impl Shared {
     }
 }
 
-async fn collect_replies(mut session: Session) -> Result<Bytes, &'static str> {
+async fn collect_replies(mut session: impl Endpoint) -> Result<Bytes, &'static str> {
     let mut replies = Vec::new();
-    session.has_input_ended = true;
+    session.end_input();
     poll_fn(|context| {
         let progress = session.advance();
         let before = replies.len();
-        session.connection.output().iter().for_each(|bytes| replies.extend_from_slice(bytes));
-        session.connection.on_written(replies.len() - before);
+        session.output().iter().for_each(|bytes| replies.extend_from_slice(bytes));
+        session.on_written(replies.len() - before);
         Poll::Ready(match progress {
             _ if replies.len() > MAX_REPLY_BYTES => Err("the cache's replies are too large"),
-            Progress::Closed if session.connection.is_idle() => Ok(std::mem::take(&mut replies).into()),
+            Progress::Closed if session.is_idle() => Ok(std::mem::take(&mut replies).into()),
             Progress::Closed => Err("the cache has no leader that serves it, or has just lost it"),
             Progress::Aborted => Err("the cache has been deleted"),
             Progress::Waiting(until_ms) if replies.len() == before && session.park(until_ms, context) => {
@@ -269,6 +290,7 @@ impl Service for RedisService {
             }
         }
         self.shared.report(|health| health.listening = listening);
+        self.shared.update_topologies();
     }
 
     fn readings(&self) -> Vec<quorate_node::cluster::Reading> {

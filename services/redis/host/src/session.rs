@@ -3,22 +3,17 @@
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use quorate_cache::{Address, Connection, Request, Step};
+use quorate_cache::{Connection, Request, Step};
 use quorate_commands::{Answer, ClientId, Origin, Response, new_session};
 
-use crate::buffers::{PROGRESS_MS, Usage};
-use crate::link::{LOCAL_LINK, Message};
+use crate::buffers::{CHARGE_UNIT_BYTES, Usage};
 use crate::mailbox::Mailbox;
-use crate::meter::Meter;
+use crate::meter::{Meter, TOO_MANY_CONNECTIONS};
 use crate::route::{Claim, Mail, Route, Target};
 use crate::time::{Alarm, monotonic_ms};
 
-/// Buffers are charged in these units, so that small requests cost no lock.
-const CHARGE_UNIT_BYTES: usize = 64 << 10;
-
 /// Without a leader, a call is offered again to a busy follower after this time.
 const BUSY_RETRY_MS: u64 = 2;
-const TOO_MANY_CONNECTIONS: &str = "ERR max number of clients reached: the application is at its quota";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
@@ -141,22 +136,17 @@ impl Session {
         !self.alarm.poll(until_ms, context) && self.mailbox.park(context)
     }
 
-    /// Charges the buffers to the cache's budget. While output waits, only writing some of it is progress.
+    /// Charges the buffers to the cache's budget.
     pub fn charge(&mut self, has_written: bool) {
-        let round = |bytes| (bytes / CHARGE_UNIT_BYTES * CHARGE_UNIT_BYTES) as u64;
         let connection = &self.connection;
-        let bytes = round(connection.memory());
-        if bytes == 0 && self.charged.bytes == 0 {
+        let bytes = connection.memory();
+        if bytes < CHARGE_UNIT_BYTES && self.charged.bytes == 0 {
             return;
         }
         let now_ms = monotonic_ms();
-        let output_bytes = round(connection.output_memory());
-        let progress_ms = match output_bytes {
-            0 if !connection.is_idle() => None,
-            1.. if self.charged.output_bytes > 0 && !has_written => self.charged.progress_ms,
-            _ => Some(now_ms - now_ms % PROGRESS_MS),
-        };
-        let usage = Usage { bytes, output_bytes, progress_ms, has_removals: connection.has_removals() };
+        let sizes = [bytes, connection.output_memory()];
+        let usage = self.charged.next(sizes, connection.is_idle(), has_written, now_ms);
+        let usage = Usage { has_removals: connection.has_removals(), ..usage };
         if std::mem::replace(&mut self.charged, usage) != usage {
             self.route.charge(self.id, usage, now_ms);
         }
@@ -182,15 +172,17 @@ impl Session {
                 }
                 Mail::Leader(leader) => self.leader = leader,
                 Mail::Lost(member) if connection.member() == Some(member) => connection.on_lost(now_ms),
-                Mail::Reset(member) if connection.member() == Some(member) => connection.close(),
-                Mail::Lost(_) | Mail::Reset(_) => {}
+                Mail::Reset { member, .. } if connection.member() == Some(member) => connection.close(),
+                Mail::Lost(_) | Mail::Reset { .. } | Mail::Shared(_) => {}
+                // The client of a cache that has become sharded connects again, and then gets a router.
+                Mail::Topology { is_sharded } => self.has_input_ended |= is_sharded && self.meter.is_some(),
                 Mail::Drain => self.has_input_ended = true,
                 // Spare a client that has sent nothing: it may be idle in a pool, and may need no password.
                 Mail::LoginDue => {
                     self.is_aborted |=
                         self.has_called && connection.is_idle() && !connection.is_authenticated();
                 }
-                Mail::Abort => self.is_aborted = true,
+                Mail::Abort | Mail::Deleted(_) => self.is_aborted = true,
             }
         }
     }
@@ -201,15 +193,8 @@ impl Session {
             self.attached = self.leader.as_ref().map(|claim| claim.target.clone());
         }
         self.attachment = attachment;
-        let client = self.id;
-        match &self.attached {
-            Some(Target::Local(runner)) => {
-                runner.submit(Address { link: LOCAL_LINK, client, attachment }, request)
-            }
-            Some(Target::Remote(link)) => {
-                link.send(Message::Request { group: self.route.group, client, attachment, request });
-            }
-            None => {}
+        if let Some(target) = &self.attached {
+            target.send(self.route.group, self.id, attachment, request);
         }
     }
 }

@@ -135,6 +135,8 @@ impl Shared {
                 route.enforce_limits(monotonic_ms());
             }
             drop(routes);
+            // No event says that a member has become unresponsive, or has new URLs.
+            self.update_topologies();
             tokio::time::sleep(BUFFER_INTERVAL).await;
         }
     }

@@ -6,6 +6,9 @@ use siphasher::sip::SipHasher13;
 pub(crate) const CURSOR_BITS: u32 = 53;
 pub(crate) const CURSOR_END: u64 = 1 << CURSOR_BITS;
 
+/// The cursors of scans over keys are multiples of this, which leaves a router room to name the shard.
+pub const KEY_CURSOR_STEP: u64 = 1 << 21;
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seed(pub [u64; 2]);
 

@@ -31,6 +31,7 @@ mod wire;
 
 pub use census::Usage;
 pub use hash_slots::{OWNERSHIP_KEY, Ownership, SLOT_COUNT, SlotSet, hash_tag, key_slot};
+pub use hashing::KEY_CURSOR_STEP;
 pub use items::Sequence;
 pub use mutation::{BatchReader, BatchWriter, Edit, Mutation};
 pub use quorate_protocol::codec::Malformed;

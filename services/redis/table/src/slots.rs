@@ -220,7 +220,7 @@ impl Slots {
             cursor = segment.end();
             if found.len() > remaining {
                 let (_, (last, _), _) = found.select_nth_unstable_by_key(remaining - 1, |(at, _)| *at);
-                cursor = *last + 1;
+                cursor = (*last + 1).next_multiple_of(crate::hashing::KEY_CURSOR_STEP).min(cursor);
                 found.retain(|(at, _)| *at < cursor);
             }
             found.iter().for_each(|(_, record)| visit(record));

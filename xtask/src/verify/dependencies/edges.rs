@@ -80,6 +80,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
     ("scripts", &["commands", "resp"]),
     ("resharding", &["commands", "kv", "table"]),
     ("cache", &["commands", "group", "kv", "protocol", "resp", "table"]),
+    ("redis-cluster", &["cache", "commands", "resp", "table"]),
     (
         "redis-host",
         &[
@@ -92,6 +93,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
             "memcached",
             "node",
             "protocol",
+            "redis-cluster",
             "resp",
             "scripts",
             "storage",
@@ -146,6 +148,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
             "raft",
             "rdb",
             "redis-admin",
+            "redis-cluster",
             "redis-host",
             "resp",
             "s3",

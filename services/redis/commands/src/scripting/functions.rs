@@ -70,6 +70,11 @@ pub(super) fn call(engine: &mut Engine, client: &mut Client, args: Args, reply: 
     })
 }
 
+/// Cluster clients load a library at every master, but the shards share their libraries.
+fn is_repeated(engine: &Engine, name: &[u8], text: &[u8]) -> bool {
+    engine.is_shard() && catalog::text(&engine.db, name) == Some(text)
+}
+
 /// Adds all of these libraries or none, under a policy of `FUNCTION RESTORE`.
 fn install(engine: &mut Engine, texts: &[Vec<u8>], policy: &[u8]) -> Result {
     let savepoint = engine.db.savepoint();
@@ -84,6 +89,9 @@ fn install(engine: &mut Engine, texts: &[Vec<u8>], policy: &[u8]) -> Result {
         }
         for text in texts {
             let (name, _) = shebang::split_library(text)?;
+            if is_repeated(engine, name, text) {
+                continue;
+            }
             if catalog::text(&engine.db, name).is_some() {
                 return Err(Error::quoting("ERR Library ", name, " already exists"));
             }
@@ -106,7 +114,8 @@ fn load(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> R
     }
     engine.db.spend(usize::MAX)?;
     let (name, _) = shebang::split_library(text[0])?;
-    if options.is_empty() && catalog::text(&engine.db, name).is_some() {
+    if options.is_empty() && catalog::text(&engine.db, name).is_some() && !is_repeated(engine, name, text[0])
+    {
         return Err(Error::quoting("ERR Library '", name, "' already exists"));
     }
     install(engine, &[text[0].into()], b"replace").map(|()| reply.bulk(name))

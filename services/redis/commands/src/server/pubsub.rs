@@ -1,4 +1,4 @@
-//! Publish and subscribe. A cache has one shard, so shard channels are only a second set of names.
+//! Publish and subscribe. Within one shard, shard channels are only a second set of names.
 
 use alloc::vec::Vec;
 

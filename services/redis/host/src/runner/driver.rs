@@ -309,6 +309,7 @@ impl Driver {
         {
             self.succession = Succession::default();
             self.route.set_claim(self.shared.cluster.member(), round, Target::Local(runner));
+            self.shared.update_topology(self.route.group);
             self.shared.broadcast(&Message::Claim { group: self.route.group, round });
         }
     }
@@ -364,7 +365,7 @@ impl Driver {
     }
 
     fn reset_clients(&self) {
-        self.route.broadcast(&Mail::Reset(self.shared.cluster.member()));
+        self.route.broadcast(&Mail::Reset { group: self.route.group, member: self.shared.cluster.member() });
         self.shared.broadcast(&Message::Reset { group: self.route.group });
     }
 

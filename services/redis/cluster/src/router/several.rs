@@ -1,0 +1,113 @@
+//! Plans the requests that concern several slots or shards.
+//!
+//! A request about all keys names no slot, so a shard cannot tell that it was routed by an old topology. A
+//! *guard* therefore follows it, which the shard declines unless it has as many slots as the router expects.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_commands::Command;
+use quorate_resp::Decimal;
+use quorate_table::key_slot;
+
+use super::{CROSS_SLOT, Router};
+use crate::cursor::Cursor;
+use crate::frames::{self, error};
+use crate::merge::Merge;
+use crate::round::{Finish, Shape};
+use crate::rules::Scope;
+use crate::topology::ShardId;
+
+impl Router {
+    pub(super) fn shards_in(&self, scope: Scope) -> Vec<ShardId> {
+        let topology = &self.topology;
+        let is_own = |shard| self.is_proxy || topology.owner(shard) == Some(topology.own_master());
+        let all = topology.layout.shards.iter().map(|shard| shard.id);
+        let mut shards = Vec::from_iter(all.filter(|&shard| match scope {
+            Scope::Keys => is_own(shard) && topology.slot_count(shard) > 0,
+            Scope::Node => is_own(shard) && topology.has_leader(shard),
+            Scope::Cache => topology.has_leader(shard),
+            Scope::Used => self.find_lane(shard).is_ok(),
+        }));
+        if shards.is_empty() {
+            shards.push(self.home);
+        }
+        shards
+    }
+
+    pub(super) fn fan_out(&mut self, command: &Command, scope: Scope, merge: Merge, request: &Bytes) {
+        let is_replica = !self.is_proxy && self.topology.own_master() != self.topology.layout.member;
+        if scope == Scope::Keys && is_replica && !command.is_read() {
+            return self.reply(error("READONLY You can't write against a read only replica."));
+        }
+        self.round.can_block = command.can_block();
+        self.add_job(Finish::Merge(merge));
+        for shard in self.shards_in(scope) {
+            self.add_part(shard, Shape::Single, request.clone());
+            if scope == Scope::Keys && self.topology.layout.is_sharded {
+                self.add_guard(shard, request.clone());
+            }
+        }
+    }
+
+    fn add_guard(&mut self, shard: ShardId, request: Bytes) {
+        let count = Decimal::new(self.topology.slot_count(shard) as i64);
+        self.add_part(shard, Shape::Guard, frames::request(&[b"SHARD", b"SERVES", &count]));
+        self.round.guarded = Some(request);
+    }
+
+    pub(super) fn plan_info(&mut self, command: &Command, request: &Bytes) {
+        let merge =
+            Merge::Info { is_cluster: !self.is_proxy, shard_count: self.shards_in(Scope::Keys).len() };
+        self.fan_out(command, Scope::Node, merge, request);
+    }
+
+    pub(super) fn plan_scan(&mut self, args: &[&[u8]], request: Bytes) {
+        let shards = self.shards_in(Scope::Keys);
+        let cursor = match Cursor::parse(args[1], &shards, self.topology.layout.version) {
+            Ok(cursor) => cursor,
+            Err(text) => return self.reply(error(text)),
+        };
+        let position = Decimal::new(cursor.position as i64);
+        let mut words: Vec<&[u8]> = args.to_vec();
+        words[1] = &position[..];
+        self.ask(shards[cursor.index], frames::request(&words), Finish::Merge(Merge::Scan(cursor)));
+        self.add_guard(shards[cursor.index], request);
+    }
+
+    /// Makes one request for each slot of a request's keys, if its command allows that.
+    pub(super) fn split(&mut self, name: &str, args: &[&[u8]]) {
+        let words_per_key = match name {
+            "mget" | "del" | "unlink" | "exists" | "touch" if self.is_proxy => 1,
+            "mset" if self.is_proxy && args.len() % 2 == 1 => 2,
+            "mset" if self.is_proxy => {
+                return self.reply(error("ERR wrong number of arguments for 'mset' command"));
+            }
+            _ => {
+                if name == "watch" {
+                    self.lose_watch();
+                }
+                return self.reply(error(CROSS_SLOT));
+            }
+        };
+        let mut indexes = BTreeMap::new();
+        let mut parts: Vec<(u16, Vec<&[u8]>)> = Vec::new();
+        let mut sources = Vec::new();
+        for words in args[1..].chunks(words_per_key) {
+            let slot = key_slot(words[0]);
+            let at = *indexes.entry(slot).or_insert_with(|| {
+                parts.push((slot, Vec::from([args[0]])));
+                parts.len() - 1
+            });
+            parts[at].1.extend_from_slice(words);
+            sources.push(at as u16);
+        }
+        self.add_job(Finish::Merge(match name {
+            "mget" => Merge::Interleaving(sources),
+            "mset" => Merge::First,
+            _ => Merge::Sum,
+        }));
+        parts.into_iter().for_each(|(slot, words)| self.add_keyed_part(slot, frames::request(&words)));
+    }
+}

@@ -1,0 +1,68 @@
+//! What stands behind a client's socket: a session at one cache, or a router over the shards of one.
+
+use std::collections::VecDeque;
+use std::task::Context;
+
+use bytes::{Bytes, BytesMut};
+
+use crate::session::{Progress, Session};
+
+pub trait Endpoint {
+    /// Returns the buffer to which the client's bytes are appended.
+    fn input(&mut self) -> &mut BytesMut;
+    fn wants_input(&self) -> bool;
+    /// Makes the endpoint answer the requests that it has, and then close.
+    fn end_input(&mut self);
+    fn advance(&mut self) -> Progress;
+    fn output(&self) -> &VecDeque<Bytes>;
+    fn on_written(&mut self, count: usize);
+    /// Charges the buffers to the cache's budget.
+    fn charge(&mut self, has_written: bool);
+    /// Arranges for the task to be woken by mail, or at `until_ms`. Returns false if either has come already.
+    fn park(&mut self, until_ms: Option<u64>, context: &mut Context<'_>) -> bool;
+    fn is_authenticated(&self) -> bool;
+    /// Returns true if all whole requests have been answered.
+    fn is_idle(&self) -> bool;
+}
+
+impl Endpoint for Session {
+    fn input(&mut self) -> &mut BytesMut {
+        self.connection.input()
+    }
+
+    fn wants_input(&self) -> bool {
+        !self.has_input_ended && self.connection.wants_input() && self.paused_until_ms().is_none()
+    }
+
+    fn end_input(&mut self) {
+        self.has_input_ended = true;
+    }
+
+    fn advance(&mut self) -> Progress {
+        Session::advance(self)
+    }
+
+    fn output(&self) -> &VecDeque<Bytes> {
+        self.connection.output()
+    }
+
+    fn on_written(&mut self, count: usize) {
+        self.connection.on_written(count);
+    }
+
+    fn charge(&mut self, has_written: bool) {
+        Session::charge(self, has_written);
+    }
+
+    fn park(&mut self, until_ms: Option<u64>, context: &mut Context<'_>) -> bool {
+        Session::park(self, until_ms, context)
+    }
+
+    fn is_authenticated(&self) -> bool {
+        self.connection.is_authenticated()
+    }
+
+    fn is_idle(&self) -> bool {
+        self.connection.is_idle()
+    }
+}
