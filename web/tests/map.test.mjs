@@ -66,7 +66,7 @@ for (const { count, screens } of [{ count: 3, screens: 0.5 }, { count: 100, scre
     assert.equal(await textOf(page, "m2"), "m2 voter Replicas 12 Leads – Volumes 30 Data – down");
     if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/map-${count}.png`, fullPage: true });
     assert.equal(await page.getByText("observer", { exact: true }).count(), Math.max(0, count - 5));
-    await page.getByRole("region", { name: "zone a" }).getByText("cannot be lost").waitFor();
+    await page.getByRole("region", { name: "zone a" }).getByText("needed for a quorum").waitFor();
     await page.getByText(`${count} MB of ${4 * count} MB`).waitFor();
     assert.equal(await page.getByRole("row", { name: "m1 m3 1 MB of 4 MB" }).count(), Math.min(count, 20));
     const height = await page.locator(".map").evaluate((map) => map.clientHeight);

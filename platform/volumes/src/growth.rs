@@ -26,6 +26,12 @@ pub const MAX_WEIGHT: u8 = u8::MAX;
 /// The number of volumes of the maximum size that fill a disk.
 const VOLUMES_PER_DISK: u64 = 20;
 
+/// Sealing multiplies the number of volumes by at most this. Otherwise one tiny disk would exhaust them.
+const MAX_SEALING_FACTOR: usize = 3;
+
+/// No volume is added to a directory of this size. Its last entries are left to users.
+const MAX_ENTRIES: usize = MAX_KEYSPACES - MAX_KEYSPACES / 10;
+
 /// The space for blocks on one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Disk {
@@ -45,17 +51,20 @@ pub struct Plan {
 }
 
 /// Plans for `per_member` open volumes for each member, and for at least `initial` in all. `disks` has the
-/// members that have answered. A cluster without volumes gets none.
+/// members that have answered. A cluster without volumes gets none. Nor is any added while a replica is away:
+/// it would be placed without that zone, and would draw all uploads.
 pub fn plan(directory: &Directory, disks: &BTreeMap<u64, Disk>, initial: usize, per_member: usize) -> Plan {
     let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
     let (sealed, open): (Vec<_>, Vec<_>) = volumes.partition(|volume| is_sealed(volume, disks));
     let count = sealed.len() + open.len();
     let members = disks.keys().filter(|member| !directory.is_drained(**member)).count();
     let wanted = initial.max(members.saturating_mul(per_member));
-    let room = MAX_VOLUMES.saturating_sub(count).min(MAX_KEYSPACES.saturating_sub(directory.len()));
+    let is_due = count > 0 && open.iter().flat_map(|it| &it.replicas).all(|it| disks.contains_key(it));
+    let limit = wanted.saturating_mul(MAX_SEALING_FACTOR).min(MAX_VOLUMES);
+    let room = limit.saturating_sub(count).min(MAX_ENTRIES.saturating_sub(directory.len()));
     let mut weights = weigh(&open, disks);
     weights.extend(sealed.iter().map(|volume| (volume.id, 0)));
-    Plan { added: if count == 0 { 0 } else { wanted.saturating_sub(open.len()).min(room) }, weights }
+    Plan { added: if is_due { wanted.saturating_sub(open.len()).min(room) } else { 0 }, weights }
 }
 
 /// Returns the disks of a volume's replicas whose sizes are known, each with its member.

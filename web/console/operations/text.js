@@ -16,7 +16,7 @@ export const en = {
   placement: {
     why: "The bar of the processor time is relative to the busiest member, or to one core. ↓ and ↑ count moves in and out.",
     noZone: "Without a zone",
-    needed: "cannot be lost",
+    needed: "needed for a quorum",
     voter: "voter",
     observer: "observer",
     droppedOut: "dropped out",

@@ -42,6 +42,15 @@ fn a_volume_above_a_twentieth_of_its_smallest_disk_is_replaced_once() {
 }
 
 #[test]
+fn neither_a_tiny_disk_nor_an_outage_multiplies_the_volumes() {
+    let mut disks = disks(&[20]);
+    assert_eq!(plan(&directory(&[&[1, 2]]), &disks, 2, 0).added, 0);
+    disks.get_mut(&1).unwrap().volume_bytes = (2..9).map(|id| (id, 2)).collect();
+    let added = [4, 5, 6].map(|count| plan(&directory(&vec![&[1u64][..]; count]), &disks, 2, 0).added);
+    assert_eq!(added, [2, 1, 0]);
+}
+
+#[test]
 fn disks_get_uploads_in_proportion_to_their_free_space() {
     let directory = directory(&[&[1], &[1], &[2], &[3]]);
     let weights = plan(&directory, &disks(&[1_000, 3_000, 6_000]), 0, 0).weights;

@@ -201,7 +201,7 @@ impl Command {
             {
                 level >= TOPIC_FOLLOWING
             }
-            Command::Catalog(all) if matches!(all[..], [CatalogChange::UseShards(_)]) => {
+            Command::Catalog(all) if all.iter().any(|it| matches!(it, CatalogChange::UseShards(_))) => {
                 level >= ADDED_SHARDS
             }
             Command::ReplaceCounted { .. } => level >= RECORD_COUNTS,
