@@ -1,6 +1,5 @@
 //! Measures what this member's replicas and volumes use. It neither locks nor wakes a replica.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -16,10 +15,10 @@ impl Cluster {
             return Usage::default();
         }
         let config = &self.node.config;
-        let files_disks = BTreeSet::from_iter(config.files_directories().iter().filter_map(|it| disk_id(it)));
         let mut usage = Usage {
             data_disk_id: disk_id(&config.data_dir).unwrap_or(0),
             files_disk_id: self.files_disks().iter().filter_map(|it| disk_id(it)).fold(0, u64::wrapping_add),
+            bytes: self.volumes().map(|access| access.volumes.bytes_by_volume()).unwrap_or_default(),
             ..Usage::default()
         };
         for replica in self.replicas() {
