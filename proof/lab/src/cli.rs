@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::{compare, doubt, download, figures, lookups, search, sim};
+use crate::{compare, doubt, download, figures, lookups, search, sim, sizing};
 
 /// Simulate, search, measure and break Quorate
 #[derive(Debug, Parser)]
@@ -41,6 +41,7 @@ enum Verb {
         words: Vec<std::ffi::OsString>,
     },
     Doubt(doubt::Doubt),
+    Sizing(sizing::Sizing),
     Download(download::Download),
     /// Measure the lookups per second of each key placement function (such as consistent hashing), and
     /// compare with public Rust crates
@@ -67,6 +68,7 @@ fn run(verb: &Verb) -> u8 {
         #[cfg(not(feature = "faults"))]
         Verb::Chaos { words } => run_with_faults("chaos", words),
         Verb::Doubt(doubt) => doubt.run(),
+        Verb::Sizing(sizing) => sizing.run(),
         Verb::Download(download) => download.run(),
         Verb::Lookups => lookups::main(),
     }

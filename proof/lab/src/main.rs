@@ -10,6 +10,7 @@
 //! | `chaos` | [`chaos`]: every fault of one member or link, against clients of every protocol |
 //! | `doubt` | [`doubt`]: how long atomic commit leaves a site in doubt, that is, waiting for the decision |
 //! | `download` | [`download`]: how long many simulated mirrors need for one file |
+//! | `sizing` | [`sizing`]: what grows with the number of members |
 //! | `lookups` | [`lookups`]: the speed of the placement functions |
 //!
 //! Results go to standard output, progress to standard error. The exit code is 0 if everything holds, 1 if a
@@ -29,6 +30,7 @@ mod figures;
 mod lookups;
 mod search;
 mod sim;
+mod sizing;
 
 fn main() -> std::process::ExitCode {
     cli::main()

@@ -24,3 +24,4 @@ mod operator;
 pub mod placement;
 mod recovery;
 mod sickness;
+pub mod sizing;

@@ -41,6 +41,7 @@ pub use faults::{Fault, FaultClass, Group};
 pub use live::{Act, Live};
 pub use plant::Plant;
 pub use protocol::{Protocol, Sites};
+pub use quorate_sim_nodes::world::sizing;
 pub use run::explore::explore;
 pub use run::run;
 pub use run::shrink::{Effort, Shrunk, Size, shrink};

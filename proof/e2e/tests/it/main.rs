@@ -6,6 +6,7 @@
 mod auth;
 mod auth_genuine;
 mod bad_input;
+mod balance;
 mod caches;
 mod chaos;
 mod client;

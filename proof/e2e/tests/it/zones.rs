@@ -29,16 +29,16 @@ pub fn await_finding(cluster: &Cluster, at: usize, finding: &str) {
     wait_until!(findings().contains(finding), TIMEOUT, "{}", findings());
 }
 
-fn json(cluster: &Cluster, line: &str) -> Value {
+pub fn json(cluster: &Cluster, line: &str) -> Value {
     let words = Vec::from_iter(line.split(' ').chain(["-w", "json"]));
     serde_json::from_str(&cluster.retry(&[0], &words, TIMEOUT)).expect("JSON")
 }
 
-fn nodes(cluster: &Cluster) -> Vec<Value> {
+pub fn nodes(cluster: &Cluster) -> Vec<Value> {
     json(cluster, "node list")["nodes"].as_array().expect("a list").clone()
 }
 
-fn node(cluster: &Cluster, name: &str) -> Value {
+pub fn node(cluster: &Cluster, name: &str) -> Value {
     nodes(cluster).into_iter().find(|node| node["name"] == name).unwrap_or_default()
 }
 

@@ -20,6 +20,7 @@ use crate::node::host::Host;
 use crate::node::ledger::kind::with_account;
 use crate::node::replica::Replica;
 use crate::settings::options::Options;
+use crate::settings::swarm::Swarm;
 use crate::story::trace::Trace;
 
 /// The simulated nodes that hold replicas, and their operators. See the [module](self).
@@ -75,7 +76,11 @@ with_fault_classes!(inject);
 
 impl Cluster {
     pub fn new(options: &Options, trace: Trace) -> Self {
-        let mut env = Env::new(options.random(), options.swarm(), options, CoreType::current().caps, trace);
+        Cluster::with_swarm(options, options.swarm(), trace)
+    }
+
+    pub(super) fn with_swarm(options: &Options, swarm: Swarm, trace: Trace) -> Self {
+        let mut env = Env::new(options.random(), swarm, options, CoreType::current().caps, trace);
         let size = env.swarm.nodes / env.swarm.groups;
         let mut nodes: Vec<Node> = Vec::new();
         let mut operators = Vec::new();

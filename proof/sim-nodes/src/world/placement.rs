@@ -1,8 +1,9 @@
 //! The world of placement: the product's balancer and directory, on a model of up to 100 members with zones
 //! and disks. No consensus runs here. A replica is a copy that takes some rounds to complete.
 //!
-//! A run has three phases. First, random steps change the cluster while replicas move. Then the faults stay
-//! until nothing moves any more. At last all members return with large disks, until again nothing moves.
+//! A run has four phases. First, random steps change the cluster while replicas move. Then the faults stay
+//! until nothing moves any more. Next, all members return with large disks, until again nothing moves. At
+//! last their disks get unequal sizes.
 //!
 //! | property | |
 //! |---|---|
@@ -11,6 +12,7 @@
 //! | SpaceKept | moves never put more on a disk than it holds |
 //! | Repaired | despite stalled moves, all that can be repaired, drained or moved off a full disk is, while the faults stay |
 //! | BestSpread | in the end, each entry that is not pinned has the best spread over the zones, and the members of a zone have equally many volumes |
+//! | EvenDisks | unequal disks of one zone end within ten percentage points, if a replica can move between them |
 //! | Liveness | the moves end, and then a new leader plans none |
 
 mod checks;
@@ -52,6 +54,7 @@ const MAX_MEMBERS: u64 = 100;
 enum Phase {
     Faulty,
     Healed,
+    Unequal,
     Over,
 }
 
@@ -145,14 +148,27 @@ impl PlacementWorld {
     }
 
     fn end_phase(&mut self) {
-        if self.phase == Phase::Healed {
-            self.phase = Phase::Over;
-            return self.check_result();
+        match self.phase {
+            Phase::Faulty => {
+                self.check_repair();
+                log!(self.base.env, "all members return, with large disks");
+                self.phase = Phase::Healed;
+                self.hosts.values_mut().for_each(|host| *host = Host::LARGE);
+            }
+            Phase::Healed => {
+                self.check_result();
+                log!(self.base.env, "the disks get unequal sizes");
+                self.phase = Phase::Unequal;
+                for (host, used) in self.used_bytes() {
+                    let capacity_bytes = used + self.random.between(30, 100) * replicas::REPLICA_BYTES;
+                    self.hosts.insert(host, Host { capacity_bytes, ..Host::LARGE });
+                }
+            }
+            Phase::Unequal | Phase::Over => {
+                self.check_disks();
+                self.phase = Phase::Over;
+            }
         }
-        self.check_repair();
-        log!(self.base.env, "all members return, with large disks");
-        self.phase = Phase::Healed;
-        self.hosts.values_mut().for_each(|host| *host = Host::LARGE);
         // Skip the time for which the balancer avoids a member that has been full.
         self.measured = None;
         self.now += 100 * TIMING.dead_ticks;

@@ -40,6 +40,24 @@ impl PlacementWorld {
         }
     }
 
+    pub(super) fn check_disks(&mut self) {
+        let directory = self.directory();
+        let used = self.used_bytes();
+        let percent = |member: u64| 100 * used[&member] / self.hosts[&member].capacity_bytes;
+        for zone in by_zone(&directory, &self.undrained()) {
+            for (from, to) in zone.iter().flat_map(|from| zone.iter().map(move |to| (*from, *to))) {
+                let mut volumes = directory.of_kind(GroupKind::Volume);
+                if percent(from) > percent(to) + 10
+                    && volumes.any(|(_, it)| it.is_held_by(from) && !it.is_held_by(to))
+                {
+                    let detail =
+                        format!("members {from} and {to} are at {} and {} %", percent(from), percent(to));
+                    self.base.env.checks.fail("EvenDisks", detail);
+                }
+            }
+        }
+    }
+
     pub(super) fn check_result(&mut self) {
         let directory = self.directory();
         let zones = by_zone(&directory, &self.undrained());

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_group::cluster::space::{Room, Space};
+use quorate_group::cluster::report::{DiskSpace, Usage};
+use quorate_group::cluster::space::{Measured, Room, Space};
 use quorate_kv::{Directory, DirectoryChange, DirectoryEntry, GroupKind, Move};
 
 use super::PlacementWorld;
@@ -42,7 +43,7 @@ pub struct Copies {
 }
 
 impl PlacementWorld {
-    fn used_bytes(&self) -> BTreeMap<u64, u64> {
+    pub(super) fn used_bytes(&self) -> BTreeMap<u64, u64> {
         let mut used = BTreeMap::from_iter(self.hosts.keys().map(|member| (*member, 0)));
         let volumes = self.copies.values().filter(|copies| copies.kind == GroupKind::Volume);
         volumes
@@ -54,18 +55,34 @@ impl PlacementWorld {
     pub(super) fn measure(&self, members: &[u64]) -> Space {
         let mut block_bytes = self.used_bytes();
         block_bytes.retain(|member, _| members.contains(member));
-        let room = |(member, used): (&u64, &u64)| {
+        let measured = |(member, used): (&u64, &u64)| {
             let host = self.hosts[member];
-            let free = if host.is_filled { 0 } else { host.capacity_bytes.saturating_sub(*used) };
-            (*member, Room::new(free, RESERVE_BYTES))
+            let free_bytes = if host.is_filled { 0 } else { host.capacity_bytes.saturating_sub(*used) };
+            let disk = DiskSpace { used_bytes: host.capacity_bytes - free_bytes, free_bytes };
+            let volumes = self.copies.iter().filter(|(_, copies)| copies.kind == GroupKind::Volume);
+            let bytes = volumes.filter_map(|(id, copies)| Some((*id, *copies.bytes.get(member)?))).collect();
+            (
+                *member,
+                Measured { data_disk: disk, files_disk: disk, usage: Usage { bytes, ..Usage::default() } },
+            )
         };
-        let rooms = BTreeMap::from_iter(block_bytes.iter().map(room));
+        let usage = BTreeMap::from_iter(block_bytes.iter().map(measured));
+        let rooms = BTreeMap::from_iter(
+            usage.iter().map(|(id, it)| (*id, Room::new(it.files_disk.free_bytes, RESERVE_BYTES))),
+        );
         let mut directory = self.directory();
         if self.base.env.plant == Some(Plant::SpaceCountedTwice) {
             let all = directory.iter().map(|(_, it)| Move { id: it.id, generation: it.generation }).collect();
             Arc::make_mut(&mut directory).change(&DirectoryChange::SettleMoves(all), &[]).expect("a report");
         }
-        Space { directory, for_groups: rooms.clone(), for_volumes: rooms, block_bytes, ..Space::default() }
+        Space {
+            directory,
+            for_groups: rooms.clone(),
+            for_volumes: rooms,
+            block_bytes,
+            usage,
+            ..Space::default()
+        }
     }
 
     /// Returns true if a member's replicas of this kind take no new data.
