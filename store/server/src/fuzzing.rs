@@ -29,6 +29,7 @@ mod peer;
 mod rdb;
 mod requests;
 mod resp;
+mod router;
 mod scram;
 mod sessions;
 mod shard;
@@ -48,7 +49,7 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 22] = [
+pub const TARGETS: [Target; 23] = [
     Target { name: "batches", run: batches::run, seeds: batches::seeds },
     Target { name: "client", run: client::run, seeds: client::seeds },
     Target { name: "commands", run: commands::run, seeds: commands::seeds },
@@ -65,6 +66,7 @@ pub const TARGETS: [Target; 22] = [
     Target { name: "rdb", run: rdb::run, seeds: rdb::seeds },
     Target { name: "requests", run: requests::run, seeds: requests::seeds },
     Target { name: "resp", run: resp::run, seeds: resp::seeds },
+    Target { name: "router", run: router::run, seeds: router::seeds },
     Target { name: "scram", run: scram::run, seeds: scram::seeds },
     Target { name: "sessions", run: sessions::run, seeds: sessions::seeds },
     Target { name: "shard", run: shard::run, seeds: shard::seeds },

@@ -9,6 +9,7 @@ mod monitoring;
 mod moving;
 mod outages;
 mod reads;
+mod routing;
 mod sentinel;
 mod server;
 mod sharded;

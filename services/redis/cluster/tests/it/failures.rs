@@ -1,0 +1,97 @@
+//! Shards that fail, slots that move, and topologies that lag.
+
+use quorate_protocol::Random;
+
+use crate::world::World;
+
+#[test]
+fn a_failed_shard_costs_only_its_own_requests() {
+    let mut world = World::new(true);
+    world.stalled.insert(1);
+    world.check(1, "INCR b; INCR c; INCR a", "1");
+    world.check(2, "GET a; GET c", "1");
+    world.set_leader(1, None);
+    world.check(1, "", "UNCERTAIN; 1");
+    world.now_ms += 7_000;
+    world.check(2, "GET c; GET b; CLIENT SETNAME n", "MASTERDOWN; MASTERDOWN; 1; OK");
+    assert!(world.ask(2, "INFO cluster").contains("quorate_shards_missing:1"));
+    world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
+    world.stalled.clear();
+    world.set_leader(1, Some(2));
+    world.settle();
+    world.check(1, "MULTI; INCR c; PUBLISH news x; EXEC", "OK; QUEUED; QUEUED; [1 1]");
+    world.set_leader(1, None);
+    world.check(3, "", "[message news x]");
+    assert_eq!(Vec::from_iter(world.closed), [3]);
+}
+
+#[test]
+fn blocked_requests_and_subscribers_outlive_their_shard() {
+    let mut world = World::new(true);
+    world.check(1, "XADD a 1-1 f v; XREAD BLOCK 0 STREAMS a $; INCR b", "1-1");
+    world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
+    world.migrate(2, 1);
+    world.settle();
+    world.layout.shards.pop();
+    world.announce();
+    world.check(2, "GET b", "nil");
+    world.check(2, "XADD a 2-1 f v; PUBLISH news x", "2-1; 1");
+    world.check(1, "BLPOP c 0", "[[a [[2-1 [f v]]]]]; 1");
+    world.routers[1].end_input();
+    world.settle();
+    world.check(2, "RPUSH c x; LLEN c", "1; 1");
+    assert_eq!(Vec::from_iter(world.closed), [1]);
+}
+
+#[test]
+fn a_request_that_is_declined_for_too_long_fails_without_effect() {
+    let mut world = World::new(true);
+    world.migrate(2, 1);
+    world.check(1, "MULTI; INCR a; EXEC", "OK; QUEUED");
+    world.now_ms += 7_000;
+    world.check(1, "", "TRYAGAIN");
+    world.migrate(2, 2);
+    world.check(1, "INCR a", "1");
+}
+
+/// Returns a random request, and the reply of a single server that has these counters.
+fn draw(random: &mut Random, counters: &mut [u64; 3]) -> (String, String) {
+    let at = random.below(3) as usize;
+    let key = ["a", "b", "c"][at];
+    let kind = random.below(12);
+    counters[at] += u64::from(kind > 2);
+    let count = counters[at];
+    match kind {
+        0 => ("MGET a b c".into(), format!("{counters:?}").replace(',', "")),
+        1 => ("DBSIZE".into(), "3".into()),
+        2 => (format!("CLIENT SETNAME n{count}"), "OK".into()),
+        3 | 4 => (format!("MULTI; INCR {key}; EXEC"), format!("OK; QUEUED; [{count}]")),
+        _ => (format!("INCR {key}"), count.to_string()),
+    }
+}
+
+#[test]
+fn pipelines_keep_their_order_while_slots_move() {
+    for seed in 0..20 {
+        let mut world = World::new(true);
+        world.random = Random::new(seed);
+        world.check(1, "MSET a 0 b 0 c 0", "OK");
+        let mut counters = [0; 3];
+        let mut expected = Vec::new();
+        for _ in 0..600 {
+            world.now_ms += 1;
+            match world.random.below(100) as usize {
+                range @ 0..3 => world.migrate(range, (world.layout.ranges[range].1 as usize + 1) % 3),
+                3..10 => world.announce(),
+                10..35 => {
+                    let (request, reply) = draw(&mut world.random, &mut counters);
+                    world.send(1, &request);
+                    expected.push(reply);
+                }
+                _ => _ = world.step(),
+            }
+        }
+        world.announce();
+        assert_eq!(world.ask(1, ""), expected.join("; "), "seed {seed}");
+    }
+}

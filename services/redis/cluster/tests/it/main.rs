@@ -1,0 +1,6 @@
+//! Routers over real engines.
+
+mod failures;
+mod protocol;
+mod proxy;
+mod world;
