@@ -215,13 +215,13 @@ impl Engine {
     /// Reads the settings, the users and a shard's slots from the hidden database.
     pub fn read_system(&mut self) {
         self.users = Users::read(&self.db.table);
-        self.memcached.read_system(&self.db.table);
         self.read_settings();
         self.read_ownership();
     }
 
     pub(crate) fn read_settings(&mut self) {
         self.settings = Settings::read(&self.db.table);
+        self.memcached.read_system(&self.db.table);
         self.db.is_importing = self.db.import_field(IS_OPEN) == b"1";
         self.db.stream_nodes = self.settings.stream_nodes;
         self.db.events = self.settings.events;

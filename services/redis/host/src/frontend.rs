@@ -22,7 +22,7 @@ use crate::shared::Shared;
 const MAX_STRANGERS: usize = 4096;
 
 /// Bounds what one write copies into the kernel, and so how long it delays other connections.
-const MAX_UNSENT_BYTES: u32 = 256 << 10;
+pub const MAX_UNSENT_BYTES: u32 = 256 << 10;
 
 /// Creates the budget that the connections to all caches share.
 pub fn connections(node: &NodeContext) -> Arc<Connections> {

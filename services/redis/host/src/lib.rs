@@ -13,6 +13,7 @@
 //! | `route` | cache, also without a replica here | its leader, and this member's sessions |
 //! | `runner`, `journal` | replica | the `Cache`; the group's state |
 //! | `link` | other member and direction | a tunnel |
+//! | `memcached` | cache with a Memcached port | its listeners, and its connections' adapters |
 //! | `export` | journal that is being saved | a checkpoint |
 //! | `resharding` | sharded cache whose first shard is led here | the `Resharder` |
 //! | `shared` | member | threads, time, and the tables of routes and links |
@@ -38,6 +39,7 @@ mod inbox;
 mod journal;
 mod link;
 mod mailbox;
+mod memcached;
 mod meter;
 mod metrics;
 mod pushes;

@@ -30,6 +30,7 @@ use crate::frontend::{self, CacheFrontend};
 use crate::holders::Holders;
 use crate::journal::JournalHost;
 use crate::link;
+use crate::memcached::MemcachedPorts;
 use crate::resharding;
 use crate::route::Route;
 use crate::routed::Routed;
@@ -64,7 +65,13 @@ impl ServiceBuilder for RedisBuilder {
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
         let shared = Shared::new(cluster);
         let exports = Arc::new(Exports { shared: Arc::clone(&shared), running: Mutex::default() });
-        Arc::new(RedisService { shared, exports, ports: Mutex::default(), trashed: Mutex::default() })
+        Arc::new(RedisService {
+            shared,
+            exports,
+            ports: Mutex::default(),
+            memcached: Mutex::default(),
+            trashed: Mutex::default(),
+        })
     }
 }
 
@@ -73,6 +80,7 @@ pub struct RedisService {
     exports: Arc<Exports>,
     /// `None` while the service is not running.
     ports: Mutex<Option<GroupPorts>>,
+    memcached: Mutex<Option<MemcachedPorts>>,
     /// The caches in the trash, whose connections have been closed.
     trashed: Mutex<BTreeSet<GroupId>>,
 }
@@ -203,6 +211,7 @@ impl Service for RedisService {
     fn start(self: Arc<Self>, _: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)> {
         *self.ports.lock() =
             Some(GroupPorts::new(GroupKind::Cache, "listen-client-urls, for a cache", false, opener));
+        *self.memcached.lock() = Some(MemcachedPorts::new(opener));
         let shared = Arc::clone(&self.shared);
         let take = move |tunnel| {
             let number = shared.new_id();
@@ -291,6 +300,9 @@ impl Service for RedisService {
         }
         self.shared.report(|health| health.listening = listening);
         self.shared.update_topologies();
+        if let Some(ports) = self.memcached.lock().as_mut() {
+            ports.update(&self.shared, directory);
+        }
     }
 
     fn readings(&self) -> Vec<quorate_node::cluster::Reading> {
@@ -299,7 +311,8 @@ impl Service for RedisService {
     }
 
     fn group_sockets(&self) -> usize {
-        self.ports.lock().as_ref().map_or(0, GroupPorts::sockets)
+        let memcached = self.memcached.lock().as_ref().map_or(0, MemcachedPorts::sockets);
+        memcached + self.ports.lock().as_ref().map_or(0, GroupPorts::sockets)
     }
 
     fn unloaded_groups(&self) -> Vec<GroupId> {
@@ -344,11 +357,15 @@ impl Service for RedisService {
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.shared.warnings()
+        let mut warnings = self.shared.warnings();
+        warnings.extend(self.memcached.lock().iter().flat_map(MemcachedPorts::warnings));
+        warnings
     }
 
     fn metrics(&self) -> Vec<Family> {
-        crate::metrics::families(&self.shared)
+        let mut families = crate::metrics::families(&self.shared);
+        families.extend(self.memcached.lock().iter().flat_map(MemcachedPorts::metrics));
+        families
     }
 
     fn takes_over_transfer(&self, group: GroupId, to: NodeId) -> bool {
@@ -368,6 +385,7 @@ impl Service for RedisService {
 
     fn stop(&self) {
         *self.ports.lock() = None;
+        *self.memcached.lock() = None;
         self.exports.running.lock().clear();
         self.shared.stop();
     }

@@ -85,6 +85,7 @@ pub struct Adapter {
     /// Each entry has the size of its request.
     pending: VecDeque<(Pending, usize)>,
     pending_bytes: usize,
+    uncounted_requests: u32,
     is_trusted: bool,
     is_admitted: bool,
     /// All whole requests have been translated.
@@ -97,6 +98,16 @@ impl Adapter {
     /// `is_trusted` says that the client's certificate admits it, even if the cache has a password.
     pub fn new(is_trusted: bool) -> Self {
         Adapter { is_trusted, is_admitted: is_trusted, ..Adapter::default() }
+    }
+
+    pub fn set_trusted(&mut self, is_trusted: bool) {
+        self.is_trusted = is_trusted;
+        self.is_admitted |= is_trusted;
+    }
+
+    /// Returns the number of requests since the last call.
+    pub fn take_request_count(&mut self) -> u32 {
+        core::mem::take(&mut self.uncounted_requests)
     }
 
     /// Returns the buffer to which the host appends the client's bytes.
@@ -230,6 +241,7 @@ impl Adapter {
     }
 
     fn on_line(&mut self, line: &Bytes) {
+        self.uncounted_requests = self.uncounted_requests.saturating_add(1);
         let request = Request::parse(line);
         match (&request.command, request.data_bytes) {
             (Ok(Command::Item(operation)), Some(bytes)) if !is_too_large(&operation.key, bytes) => {
@@ -363,6 +375,14 @@ impl Adapter {
     fn write_line(&mut self, text: &str) {
         self.output.put_slice(text.as_bytes());
         self.output.put_slice(b"\r\n");
+    }
+
+    /// Closes the connection with an error for its next request.
+    pub fn fail(&mut self, line: &'static str) {
+        if !self.is_closed() {
+            self.state = State::Closed;
+            self.pending.push_back((Pending::Line(line), 0));
+        }
     }
 
     /// Gives up all unanswered requests. The output is kept.

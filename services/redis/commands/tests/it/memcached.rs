@@ -4,6 +4,7 @@
 use quorate_commands::{ClientId, Origin};
 use quorate_memcached::{Adapter, Process};
 use quorate_resp::{Frame, Reply, split_request};
+use quorate_table::{SYSTEM, Value};
 
 use crate::common::{Driver, OPERATOR, START_MS};
 
@@ -166,4 +167,17 @@ fn a_long_get_is_translated_in_parts() {
     adapter.input().extend_from_slice(format!("get{}\r\n", " k".repeat(50_000)).as_bytes());
     assert!((1..100_000).contains(&adapter.translate().len()));
     assert!(adapter.translate().is_empty() && !adapter.is_idle());
+}
+
+#[test]
+fn items_keep_their_encoding() {
+    let mut port = Port::new(Driver::new());
+    port.ask("flush_all|flush_all 1|set k 7 0 1|x|md k I|mg k h|");
+    let line = |(db, key): (u8, &str)| {
+        let entry = port.driver.engine.table().get(db, key.as_bytes()).unwrap();
+        let Value::String(text) = entry.value else { panic!("{key} has another type") };
+        Vec::from_iter(text.bytes().iter().map(|byte| format!("{byte:02x}"))).concat() + " " + key + "\n"
+    };
+    let lines = [(0, "memcached:k"), (SYSTEM, "memcached-cas"), (SYSTEM, "memcached-flush")].map(line);
+    assert_eq!(lines.concat(), include_str!("../encodings/memcached-level-7.txt"));
 }

@@ -19,7 +19,7 @@ use crate::settings::{Durability, SETTINGS_KEY, Settings};
 use crate::shard_steps::{Inventory, Item, Revision, ShardReply, Update};
 use crate::users::{self, Users};
 
-const STRINGS: [&[u8]; 2] = [texts::FLUSHED, b"memcached-flush"];
+const STRINGS: [&[u8]; 2] = [texts::FLUSHED, quorate_memcached::FLUSH_KEY];
 const HASHES: [&[u8]; 5] = [users::KEY, SETTINGS_KEY, catalog::TEXTS, catalog::RECORDS, texts::TEXTS];
 
 /// An update takes no further script once it has this size.
