@@ -42,6 +42,7 @@ step simulate 1000 --protocol chord
 step simulate 800 --protocol files
 step simulate 100 --protocol topics
 step simulate 600 --protocol caches
+step simulate 600 --protocol shards
 step simulate 2000 --protocol mirror
 step "$lab" search
 

@@ -99,6 +99,7 @@ pub fn with<T>(plant: Plant, run: impl FnOnce() -> T) -> T {
 
 pub mod chord;
 mod commit;
+mod definition;
 mod keyspace;
 pub mod paxos;
 pub mod raft;

@@ -25,10 +25,12 @@ pub enum Protocol {
     Caches,
     /// Mirrors on a Chord ring, which share downloads and store values by name.
     Mirror,
+    /// A sharded cache that grows and shrinks.
+    Shards,
 }
 
 impl Protocol {
-    pub const ALL: [Protocol; 10] = [
+    pub const ALL: [Protocol; 11] = [
         Protocol::Raft,
         Protocol::Paxos,
         Protocol::Zab,
@@ -39,6 +41,7 @@ impl Protocol {
         Protocol::Topics,
         Protocol::Caches,
         Protocol::Mirror,
+        Protocol::Shards,
     ];
 
     pub const CONSENSUS: [Protocol; 3] = [Protocol::Raft, Protocol::Paxos, Protocol::Zab];
@@ -57,6 +60,7 @@ impl Protocol {
             Protocol::Topics => "topics",
             Protocol::Caches => "caches",
             Protocol::Mirror => "mirror",
+            Protocol::Shards => "shards",
         }
     }
 
@@ -73,7 +77,7 @@ impl Protocol {
     /// Returns true if the world runs a service on top of a protocol. Such a world cannot be run
     /// interactively, and is not a part of the lab in the browser.
     pub fn is_service(self) -> bool {
-        self.has_files() || matches!(self, Protocol::Caches | Protocol::Mirror)
+        self.has_files() || matches!(self, Protocol::Caches | Protocol::Mirror | Protocol::Shards)
     }
 
     /// Returns true if the size of write quorums can be configured.

@@ -12,6 +12,7 @@
 //! | `links` | the ordered links that carry calls between members |
 //! | `clients`, `workload` | connections, and the requests that are sent on them |
 //! | `rules` | the planted bugs |
+//! | `shards` | a world of its own, in which a cache is resharded |
 //! | `stats` | the counts of what has happened |
 //!
 //! [`quorate_checker::caches`] checks the clients' history.
@@ -23,8 +24,10 @@ mod journal;
 mod links;
 mod member;
 mod rules;
+mod shards;
 mod stats;
 mod workload;
 mod world;
 
 pub use driver::CachesWorld;
+pub use shards::run_shards;

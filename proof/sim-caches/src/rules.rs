@@ -3,7 +3,7 @@
 use quorate_cache::{Correct, Rules};
 use quorate_commands::Outgoing;
 use quorate_sim_base::plant::{Plant, is_planted};
-use quorate_table::Table;
+use quorate_table::{ExportBug, Table};
 
 /// The correct rules, except for the one that a planted bug breaks.
 pub struct Planted;
@@ -34,6 +34,14 @@ impl Rules for Planted {
             table.commit(table.position());
         }
         Correct::roll_back(table);
+    }
+
+    fn begin_epoch(table: &mut Table) {
+        if is_planted(Plant::RenameNotExported) {
+            table.plant_export_bug(ExportBug::RenameIgnored);
+        } else if is_planted(Plant::EditBeforeCopy) {
+            table.plant_export_bug(ExportBug::EditNotHeld);
+        }
     }
 
     fn begin_rewrite(table: &mut Table) {

@@ -30,8 +30,10 @@ pub fn run(options: &Options, sink: Option<Sink<'_>>) -> Report {
         },
         #[cfg(not(target_arch = "wasm32"))]
         Protocol::Mirror => quorate_sim_mirror::run(options, sink),
+        #[cfg(not(target_arch = "wasm32"))]
+        Protocol::Shards => quorate_sim_caches::run_shards(options, sink),
         #[cfg(target_arch = "wasm32")]
-        Protocol::Mirror => unreachable!("the lab in the browser has no services"),
+        Protocol::Mirror | Protocol::Shards => unreachable!("the lab in the browser has no services"),
         Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files | Protocol::Topics | Protocol::Caches => {
             unreachable!("their groups use consensus")
         }

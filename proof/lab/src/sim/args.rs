@@ -23,7 +23,8 @@ pub(crate) struct SimArgs {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// The protocol to simulate: raft, paxos, zab, two-phase, three-phase, chord, files (the object store),
-    /// topics (beside the object store), caches, or mirror. "consensus" runs raft, paxos and zab in turn;
+    /// topics (beside the object store), caches, mirror, or shards (of a cache).
+    /// "consensus" runs raft, paxos and zab in turn;
     /// "all" runs every protocol [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(super) protocol: Option<String>,
@@ -101,7 +102,7 @@ impl fmt::Display for Mistake {
                 let known = names(&Protocol::CONSENSUS);
                 write!(f, "services are always replicated: choose one of {known} for --groups")
             }
-            Mistake::NoGroups => f.write_str("mirrors use no consensus: leave out --groups"),
+            Mistake::NoGroups => f.write_str("this world runs no consensus: leave out --groups"),
             Mistake::Nodes(protocol) if protocol.is_atomic() => f.write_str(
                 "no world has so few or so many sites: choose from 2, to 50 processes or 16 groups",
             ),
@@ -209,14 +210,14 @@ impl SimArgs {
         let seed = self.seed.unwrap_or(self.start);
         let nodes = self.nodes.map(usize::from);
         let sites = self.sites()?;
-        if protocols == [Protocol::Mirror] && sites.is_some() {
+        if matches!(protocols[..], [Protocol::Mirror | Protocol::Shards]) && sites.is_some() {
             return Err(Mistake::NoGroups);
         }
         if matches!(protocols[..], [only] if only.is_service()) && sites == Some(Sites::Processes) {
             return Err(Mistake::UnreplicatedService);
         }
         let of = |protocol: Protocol| {
-            let sites = sites.filter(|_| protocol != Protocol::Mirror);
+            let sites = sites.filter(|_| !matches!(protocol, Protocol::Mirror | Protocol::Shards));
             let sites = sites.filter(|sites| !protocol.is_service() || *sites != Sites::Processes);
             Options { protocol, seed, nodes, sites, plant, plan: plan.clone() }
         };

@@ -1,27 +1,7 @@
 //! The table of all planted bugs.
 
+use super::definition::bugs;
 use crate::protocol::Protocol;
-
-/// Defines the enum of all bugs. Each has a name for `--plant`, the protocols that can have it, the source of
-/// the rule that it breaks, and its effect.
-macro_rules! bugs {
-    ($($(#[$doc:meta])* $bug:ident: $name:literal, $protocols:expr, $origin:literal, $breaks:literal;)*) => {
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Plant {
-            $($(#[$doc])* $bug,)*
-        }
-
-        impl Plant {
-            pub const ALL: &[Plant] = &[$(Plant::$bug),*];
-
-            pub(super) fn row(self) -> (&'static str, &'static [Protocol], &'static str, &'static str) {
-                match self {
-                    $(Plant::$bug => ($name, $protocols, $origin, $breaks),)*
-                }
-            }
-        }
-    };
-}
 
 const ANY: &[Protocol] = &Protocol::CONSENSUS;
 const ATOMIC: &[Protocol] = &Protocol::ATOMIC;
@@ -34,6 +14,7 @@ const CHORD: &[Protocol] = &[Protocol::Chord];
 const FILES: &[Protocol] = &[Protocol::Files];
 const TOPICS: &[Protocol] = &[Protocol::Topics];
 const CACHES: &[Protocol] = &[Protocol::Caches];
+const SHARDS: &[Protocol] = &[Protocol::Shards];
 const MIRROR: &[Protocol] = &[Protocol::Mirror];
 /// The protocols that store promises separately from accepted entries.
 const PROMISING: &[Protocol] = &[Protocol::Paxos, Protocol::Zab];
@@ -475,6 +456,16 @@ bugs! {
         "a leader that steps down keeps its uncommitted mutations";
     RenameNotCopied: "rename-not-copied", CACHES, "the property TablesEqual",
         "a rewrite misses a key that is renamed during its scan";
+    RenameNotExported: "rename-not-exported", SHARDS, "the property Durable",
+        "a migration misses a key that is renamed to one that it has copied";
+    EditBeforeCopy: "edit-before-copy", SHARDS, "the property Durable",
+        "an edit of a large value overtakes the rest of its copy";
+    AbortUnfenced: "abort-unfenced", SHARDS, "the property SingleOwner",
+        "a migration is aborted while its last piece can still reach the target";
+    RouteUnconfirmed: "route-unconfirmed", SHARDS, "the property Durable",
+        "slots are routed to a target that has not confirmed their last piece";
+    ClaimsIgnored: "claims-ignored", SHARDS, "the property Liveness",
+        "a directory that a recovery has set back does not follow the shards";
     ClaimNeverExpires: "claim-never-expires", MIRROR, "the property ReadAdvances",
         "the readers of a piece wait for a node that has died with its claim";
     ClaimForEveryWaiter: "claim-for-every-waiter", MIRROR, "the property FetchedOnce",

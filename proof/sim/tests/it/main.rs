@@ -13,6 +13,7 @@ mod planted;
 mod planted_commit;
 mod recorded;
 mod seeds;
+mod shards;
 mod shrunk;
 mod topics;
 mod transactions;

@@ -1,4 +1,4 @@
-//! Runs the state machines of `quorate-resharding` for the sharded caches whose first shard this member leads.
+//! Runs the state machines of `quorate-resharding` for the caches whose first shard this member leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

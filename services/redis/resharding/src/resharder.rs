@@ -249,7 +249,7 @@ impl Resharder {
             Action::Wait(MIN_RETRY_MS)
         } else if source.bytes > target.room_bytes {
             let why = format!(
-                "it has room for {} bytes, but the slots {} take {}; raise the cache's --memory, or delete keys",
+                "it has room for {} bytes, but the slots {} take {}; raise --memory, or delete keys",
                 target.room_bytes, plan.slots, source.bytes
             );
             self.fail(blame(map, plan.target, Err(why)))

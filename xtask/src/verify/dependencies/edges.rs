@@ -182,6 +182,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
     (
         "sim-caches",
         &[
+            "redis-cluster",
             "resharding",
             "cache",
             "checker",

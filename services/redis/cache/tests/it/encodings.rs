@@ -54,3 +54,9 @@ fn responses_keep_their_encoding() {
     ];
     check("tests/encodings/responses-level-6.txt", &Form::of(|response| format!("{response:?}")), samples);
 }
+
+#[test]
+fn a_decline_keeps_its_encoding() {
+    let samples = [None, Some("request".into())].map(|rewritten| Response::Declined { rewritten });
+    check("tests/encodings/declines-level-7.txt", &Form::of(|response| format!("{response:?}")), samples);
+}

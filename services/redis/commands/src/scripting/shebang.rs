@@ -41,7 +41,7 @@ pub(super) fn split(text: &[u8]) -> Result<(Flags, &[u8])> {
                 b"no-writes" => flags.is_read_only = true,
                 b"allow-oom" => flags.allows_oom = true,
                 b"no-cluster" => flags.refuses_shards = true,
-                // These flags have no effect: scripts run on the leader, and may use all slots of their shard.
+                // These flags have no effect: scripts run on the leader, and may use all its slots.
                 b"allow-stale" | b"allow-cross-slot-keys" => {}
                 _ => return Err(Error::quoting("ERR Unexpected flag in script shebang: ", name, "")),
             }

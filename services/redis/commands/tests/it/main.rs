@@ -25,6 +25,7 @@ mod scenario;
 mod scripts;
 mod sentinel;
 mod sessions;
+mod shards;
 #[path = "../../../../../proof/harness/src/skip.rs"]
 mod skip;
 mod statistics;

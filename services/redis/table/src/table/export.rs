@@ -178,15 +178,17 @@ impl Export {
                 false => bytes.extend(batch.take()),
             }
         }
+        let mut is_partial = false;
         // Such a batch is mostly one element, which is cheap to apply, so its pieces can be larger.
-        if let Some((batch, taken)) = self.oversized.take() {
+        if let Some((batch, taken)) = self.oversized.take_if(|_| bytes.is_empty()) {
             let end = batch.len().min(taken + 4 * self.piece_bytes);
             bytes.extend_from_slice(&batch[taken..end]);
-            self.oversized = (end < batch.len()).then_some((batch, end));
+            is_partial = end < batch.len();
+            self.oversized = is_partial.then_some((batch, end));
         }
-        let is_partial = self.oversized.is_some();
+        let is_drained = self.oversized.is_none() && self.ready.bytes == 0;
         let has_copied_all = self.cursor == CURSOR_END && self.pending.is_empty() && self.snapshot.is_none();
-        Exported { bytes, is_partial, is_complete: has_copied_all && !is_partial && self.ready.bytes == 0 }
+        Exported { bytes, is_partial, is_complete: has_copied_all && is_drained }
     }
 }
 
