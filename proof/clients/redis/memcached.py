@@ -5,17 +5,21 @@
 
 protocol   `memccapable -a`, and random requests beside Debian's memcached
 failover   pymemcache, Django and PHP's sessions, while each member in turn is killed, and after a resharding
+access     which certificates reach an application's cache, on a member of `quorate init`
 
 `clients.py --install` installs the clients. The packages memcached, libmemcached-tools and php-memcached are needed, too.
 """
 
 import argparse
 import contextlib
+import json
 import os
 import pathlib
 import signal
+import ssl
 import subprocess
 import sys
+import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
@@ -23,9 +27,10 @@ from proof.clients.processes import QUORATE, Command, Failure, free_ports, progr
 from proof.clients.redis.kits import INSTALLED, SOURCES
 from proof.clients.redis.members import Members
 from proof.clients.redis.memcached_differential import Peer, compare
+from proof.clients.redis.sentinel import Check
 
 CACHES = {"plain": [], "sharded": ["--shards=3"]}
-CHECKS = ["protocol", "failover"]
+CHECKS = ["protocol", "failover", "access"]
 WAIT_SECONDS = 60
 PROGRAMS = [
     ["env", f"PYTHONPATH={INSTALLED}/python", sys.executable, f"{SOURCES}/items.py"],
@@ -76,6 +81,48 @@ def check_failover(members: Members, ports: list[int], victim: int, shards: int)
         run_round(8)
 
 
+def issue_certificate(folder: pathlib.Path, user: str) -> None:
+    run([
+        "openssl", "req", "-x509", "-noenc", "-newkey", "ed25519", "-subj", f"/CN={user}",
+        "-addext", "basicConstraints=CA:FALSE", "-CA", f"{folder}/ca.pem", "-CAkey", f"{folder}/ca-key.pem",
+        "-out", f"{folder}/{user}.pem", "-keyout", f"{folder}/{user}-key.pem",
+    ])
+
+
+def check_access(check: Check) -> None:
+    host = check.hosts[0]
+    folder = check.folder / host / "tls"
+    port = free_ports(1)[0]
+    check.launch(host)
+    logins = {}
+    for name in "shop", "other":
+        url = json.loads(check.operate("app", "create", name, "--format=json"))["REDIS_URL"]
+        logins[name] = urllib.parse.urlsplit(url).username
+        issue_certificate(folder, logins[name])
+    check.operate("cache", "set", "shop", f"--memcached-port={port}")
+
+    def connect_as(user: str | None) -> Peer:
+        context = ssl.create_default_context(cafile=folder / "ca.pem")
+        if user:
+            context.load_cert_chain(folder / f"{user}.pem", folder / f"{user}-key.pem")
+        peer = connect(port, host)
+        peer.socket = context.wrap_socket(peer.socket, server_hostname=host)
+        return peer
+
+    def is_refused(peer: Peer) -> bool:
+        peer.socket.sendall(b"mg k\r\n")
+        return peer.socket.recv(1000).startswith(b"CLIENT_ERROR unauthenticated")
+
+    for user in "admin", logins["shop"]:
+        require(connect_as(user).ask(f"ms k 500000\r\n{'x' * 500_000}") == "HD\r\n", f"{user} cannot write")
+    require(is_refused(connect_as(None)) and is_refused(connect_as(logins["other"])), "a stranger gets in")
+    check.operate("app", "grant", "other", "admin", "cache/shop")
+    guest = connect_as(logins["other"])
+    require(guest.ask("mg k s") == "HD s500000\r\n", "a grant has no effect")
+    check.operate("app", "revoke", "other", "cache/shop")
+    until(lambda: is_refused(guest), "the revocation", 10)
+
+
 def run_checks(members: Members, options: argparse.Namespace) -> None:
     ports = free_ports(len(CACHES))
     for port, (name, flags) in zip(ports, CACHES.items(), strict=True):
@@ -90,6 +137,10 @@ def run_checks(members: Members, options: argparse.Namespace) -> None:
         for victim, shards in enumerate([4, 2, 3]):
             check_failover(members, ports, victim, shards)
             progress(f"the clients have survived a kill of m{victim}, and a change to {shards} shards")
+    if "access" in options.only:
+        with Check(members.program, members.folder) as check:
+            check_access(check)
+        progress("only the certificates of root, of the owner and of a guest get in")
 
 
 def main() -> None:

@@ -5,6 +5,7 @@ mod commands;
 mod dev;
 mod failures;
 mod limits;
+mod memcached;
 mod monitoring;
 mod moving;
 mod outages;

@@ -29,7 +29,7 @@ static SUBCOMMANDS: &[Command] = &[
 ];
 
 const UNAUTHENTICATED: Error = Error::text(
-    "NOAUTH unauthenticated: this cache needs a login, so connect with a certificate that may write to it",
+    "NOAUTH unauthenticated: this cache needs a login, so connect with a certificate of its owner",
 );
 
 fn authorize(engine: &Engine, client: &Client, trust: &[u8], args: Args) -> Result {

@@ -55,7 +55,7 @@ impl Port {
         let Some(users) = self.shared.cluster.users() else { return false };
         match users.applications().by_login(user) {
             Some(application) => {
-                application.privilege(Resource::Cache, &self.cache) >= Some(Privilege::Write)
+                application.privilege(Resource::Cache, &self.cache) == Some(Privilege::Admin)
             }
             None => !users.is_enabled() || users.user(user).is_some_and(User::is_root),
         }

@@ -20,7 +20,7 @@ use crate::shard_steps::{Piece, ShardReply, ShardStatus};
 use crate::sharding::{Migration, Pace, Side};
 
 /// The key, in the hidden database, of the big-endian counter from which Memcached's CAS numbers come.
-const CAS_COUNTER: &[u8] = b"memcached-cas";
+const CAS_COUNTER: &[u8] = quorate_memcached::CAS_KEY;
 
 /// A batch has about one element, with its key and perhaps its field.
 const MAX_BATCH_BYTES: usize = 2 << 30;

@@ -1,0 +1,45 @@
+//! The Memcached port. `proof/clients/redis/memcached.py` has real clients, failovers and certificates.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+
+use quorate_harness::{TIMEOUT, wait_until};
+
+use super::{json, setup, start};
+
+fn connect(port: u16) -> TcpStream {
+    wait_until!(TcpStream::connect(("127.0.0.1", port)).is_ok(), TIMEOUT, "the port is closed");
+    let socket = TcpStream::connect(("127.0.0.1", port)).expect("the port is open");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    socket
+}
+
+fn ask(port: u16, requests: &str) -> String {
+    let mut socket = connect(port);
+    socket.write_all(requests.as_bytes()).expect("sent");
+    socket.shutdown(Shutdown::Write).expect("half closed");
+    std::io::read_to_string(socket).expect("replies")
+}
+
+#[test]
+fn items_and_flushes_of_all_shards_survive_a_restore() {
+    let cluster = start(setup(1).at_highest_level(), "--shards 2");
+    let port = cluster.cache_port(0) - 1;
+    json(&cluster, 0, &format!("cache set jobs --memcached-port {port}"));
+    let sets = |count| {
+        Vec::from_iter((0..count).map(|key: u32| format!("set {key} {key} 0 1 noreply\r\nx\r\n"))).concat()
+    };
+    assert_eq!(ask(port, &format!("{}flush_all\r\n{}", sets(40), sets(20))), "OK\r\n");
+    let gets = format!("gets {}\r\n", Vec::from_iter((0..2_000).map(|key: u32| key.to_string())).join(" "));
+    let items = ask(port, &gets);
+    assert!(items.matches("VALUE").count() == 20 && items.ends_with("END\r\n"), "{items}");
+
+    let folder = cluster.home().join("saved").display().to_string();
+    json(&cluster, 0, &format!("backup {folder} --only cache/jobs"));
+    let mut idle = connect(port);
+    json(&cluster, 0, "cache set jobs --memcached-port 0");
+    assert_eq!(idle.read(&mut [0]).expect("the connection is closed"), 0);
+    json(&cluster, 0, "cache delete jobs");
+    json(&cluster, 0, &format!("restore {folder}"));
+    assert_eq!(ask(port, &gets), items);
+}
