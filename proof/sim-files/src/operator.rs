@@ -38,7 +38,7 @@ impl World {
     pub fn usable(&self) -> Vec<u64> {
         self.view()
             .members
-            .voters()
+            .full_members()
             .filter(|id| !self.gone.contains(id) && !self.draining.contains(id))
             .collect()
     }

@@ -37,7 +37,7 @@ impl Survey {
     /// Counts the moves that cannot finish at present, by their obstacles. See [`Space::of`] for
     /// `reserve_bytes`.
     pub fn stalled_moves(&self, reserve_bytes: fn(u64) -> u64) -> BTreeMap<Obstacle, usize> {
-        let space = Space::of(self, self.members.voters(), reserve_bytes);
+        let space = Space::of(self, self.members.full_members(), reserve_bytes);
         let situation = Situation {
             members: &self.members,
             directory: &self.directory,
@@ -59,7 +59,7 @@ impl Survey {
 
 /// Counts the entries with a missing or drained replica that would move if no disk were full.
 fn count_without_room(situation: Situation<'_>, kind: GroupKind) -> usize {
-    if !situation.members.voters().any(|member| situation.is_full(kind, member)) {
+    if !situation.members.full_members().any(|member| situation.is_full(kind, member)) {
         return 0;
     }
     let [wanted, possible] = [None, situation.space].map(|space| {

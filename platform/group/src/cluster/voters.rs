@@ -20,6 +20,10 @@ use alloc::vec::Vec;
 use quorate_kv::{Directory, MemberChange, Members, VoterPolicy, Voting};
 use quorate_protocol::Index;
 
+/// An absence ends once the member has been current for this part of the timeout. So a voter that keeps
+/// crashing is replaced, and such an observer displaces no sound voter.
+const RECOVERY_DIVISOR: u64 = 6;
+
 /// Returns the number of voters that a cluster should have. A write quorum was chosen for a certain number
 /// of voters, so a cluster that has one never has observers.
 pub fn wanted(members: &Members, policy: VoterPolicy, write_quorum: u32) -> usize {
@@ -62,8 +66,8 @@ impl Check<'_> {
 #[derive(Debug, Default)]
 pub struct Selector {
     committed: Option<Index>,
-    /// For each member that is not current, the time at which this leader first noticed that.
-    absent_since: BTreeMap<u64, u64>,
+    /// The first and the last check of each member's absence.
+    absences: BTreeMap<u64, (u64, u64)>,
 }
 
 impl Selector {
@@ -74,13 +78,18 @@ impl Selector {
         let committed = self.committed.replace(check.committed)?;
         let absent =
             members.full_members().filter(|id| *id != leader && (check.matched)(*id) < Some(committed));
-        self.absent_since = absent.map(|id| (id, *self.absent_since.get(&id).unwrap_or(&now))).collect();
-        let is_current = |id: u64| !self.absent_since.contains_key(&id);
+        let absent = BTreeSet::from_iter(absent);
+        absent.iter().for_each(|id| self.absences.entry(*id).or_insert((now, now)).1 = now);
+        self.absences.retain(|_, (_, last)| now.saturating_sub(*last) <= timeout / RECOVERY_DIVISOR);
+        let is_current = |id: u64| !absent.contains(&id);
         let wanted = check.wanted();
         let before = Vec::from_iter(members.quorum_voters());
         let is_reduction = before.len() > wanted;
-        let standing = |id: u64| match self.absent_since.get(&id) {
-            Some(since) if is_reduction || now.saturating_sub(*since) >= timeout => Standing::Failed,
+        let standing = |id: u64| match self.absences.get(&id) {
+            Some((first, _)) if !is_current(id) && (is_reduction || now >= first + timeout) => {
+                Standing::Failed
+            }
+            Some(_) if members.is_observer(id) => Standing::Recovering,
             _ if directory.is_drained(id) => Standing::Drained,
             _ => Standing::Eligible,
         };
@@ -107,6 +116,7 @@ enum Standing {
     Kept,
     Eligible,
     Drained,
+    Recovering,
     Failed,
 }
 
@@ -154,9 +164,8 @@ pub fn advice(members: &Members, directory: &Directory, write_quorum: u32) -> Op
     // No choice of voters survives the loss of each of two zones.
     let zones = BTreeSet::from_iter(members.full_members().filter_map(|id| directory.zone_of(id)));
     let Some((zone, count)) = dominant_zone(directory, &voters).filter(|_| zones.len() > 2) else {
-        return (policy == VoterPolicy::Inherited && all > Voting::MAX_ALL_VOTING).then(|| {
-            format!("All {all} members vote, as before the upgrade: choose `quorate voters 5` or `quorate voters all`.")
-        });
+        return (policy == VoterPolicy::Inherited && all > Voting::MAX_ALL_VOTING)
+            .then(|| format!("All {all} members vote: choose `quorate voters 5` or `quorate voters all`."));
     };
     let best = spread(directory, members.full_members().collect(), Voting::VOTERS, |id, in_zone| {
         (directory.is_drained(id), in_zone)

@@ -109,10 +109,20 @@ fn a_failed_voter_is_replaced_by_an_observer_that_has_caught_up() {
     world.lagging.remove(&4);
     assert_eq!(world.run(1), [1, 2, 4, 6, 7]);
     world.lagging.clear();
-    assert_eq!(world.run(1), [1, 2, 6, 7, 9], "the zones are spread again");
+    assert_eq!(world.run(2), [1, 2, 6, 7, 9], "the zones are spread again");
     world.down = [2].into();
     assert_eq!(world.run(TIMEOUT), [1, 2, 6, 7, 9], "a restart changes nothing");
     assert_eq!(world.run(1), [1, 3, 6, 7, 9]);
+}
+
+#[test]
+fn a_voter_that_keeps_crashing_is_replaced_and_stays_an_observer() {
+    let mut world = World::of("aaaaaabbc");
+    assert!(world.run(2).contains(&9));
+    for check in 0..4 * TIMEOUT {
+        world.down = (check % 2 == 0).then_some(9).into_iter().collect();
+        assert_eq!(world.run(1).contains(&9), check < TIMEOUT);
+    }
 }
 
 #[test]
@@ -196,7 +206,7 @@ fn after_any_failures_the_voters_reach_the_best_spread_and_stay() {
             assert!(after.iter().all(|id| before.contains(id) || !world.down.contains(id)), "{seed}");
         }
         world.down.clear();
-        let voters = world.run(1);
+        let voters = world.run(2);
         assert_eq!((world.run(2), voters.len()), (voters.clone(), 5), "{seed}");
         let beside =
             |id: u64| voters.iter().filter(|it| zones[**it as usize - 1] == zones[id as usize - 1]).count();

@@ -41,7 +41,8 @@ impl Volumes {
                 self.signal(|state| &mut state.first_volumes);
                 self.log_moves(&volumes, &mut moving);
                 self.hint_after_moves(&volumes, &mut generations);
-                let up: Vec<u64> = self.host.members().voters().filter(|id| self.is_alive(*id)).collect();
+                let up: Vec<u64> =
+                    self.host.members().full_members().filter(|id| self.is_alive(*id)).collect();
                 self.report_free_space(&up);
                 // A change in the volumes, the live members or this member's disk may make a repair
                 // necessary, or let a stalled repair go on.

@@ -66,7 +66,7 @@ async fn record_memory(cluster: &Cluster) -> Result<(), Status> {
     }
     let is_awaited = |member| !is_recorded(member) && cluster.node.peers.is_responsive(NodeId(member));
     let begun = Instant::now();
-    while begun.elapsed() < RECORD_TIMEOUT && cluster.members().voters().any(is_awaited) {
+    while begun.elapsed() < RECORD_TIMEOUT && cluster.members().full_members().any(is_awaited) {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
     Ok(())
@@ -100,7 +100,7 @@ fn place(
     let members = cluster.members();
     let fitness = |member| cluster.fitness_of(member);
     placement::choose_for_cache_among(&members, directory, settings, current, &fitness).ok_or_else(|| {
-        let voters = Vec::from_iter(members.voters());
+        let voters = Vec::from_iter(members.full_members());
         let replicas = directory.replicas_for(settings).min(voters.len());
         let need = format!("{}MB on {replicas} of the members", settings.quota_bytes.div_ceil(1 << 20));
         no_memory(cluster, &need, &voters)
@@ -123,7 +123,7 @@ async fn place_shards(
     let Some(placed) =
         placement::choose_for_cache_shards(&members, directory, settings, cache, count, &fitness)
     else {
-        let all = Vec::from_iter(members.voters());
+        let all = Vec::from_iter(members.full_members());
         let replicas = count * directory.replicas_for(settings).min(all.len());
         let need = format!(
             "{}MB for each of {replicas} new replicas of shards",

@@ -15,6 +15,10 @@ use super::{NotServing, REPORT_TIMEOUT};
 use crate::cluster::Cluster;
 use crate::node::rpc::Interface;
 
+/// With more groups and volumes, a survey has hundreds of kilobytes. Sending it to every member would then
+/// cost the leader more than the calls cost the others.
+const MAX_ENTRIES: usize = 2_000;
+
 struct SurveyCalls;
 
 impl Interface for SurveyCalls {
@@ -56,7 +60,7 @@ impl Cluster {
     pub(super) async fn fetch_survey(self: &Arc<Self>, max_age: Duration) -> Option<(Instant, Survey)> {
         let own = self.member();
         let leader = self.first.leadership.leader().filter(|id| *id != own && self.is_reached(*id))?;
-        if max_age.is_zero() || !self.members().has_observers() {
+        if max_age.is_zero() || !self.members().has_observers() || self.directory().len() > MAX_ENTRIES {
             return None;
         }
         let asked = Instant::now();
