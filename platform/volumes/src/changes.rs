@@ -44,9 +44,10 @@ pub struct ChangePage {
     /// The changes, oldest first. `None` stands for a *gap*: the owner cannot tell what has changed since
     /// the given position, so the caller must compare the whole list.
     pub changes: Option<Vec<BlobChange>>,
-    /// The position for the next request. It is the owner's present one, unless `has_more` is set.
+    /// The position for the next request.
     pub next: Position,
-    pub has_more: bool,
+    /// The owner's present revision. There are more pages if `next` is before it.
+    pub newest: u64,
     /// The owner's present [count of changes](crate::Owner::changes).
     pub count: u64,
 }
@@ -83,7 +84,7 @@ impl<const CAPACITY: usize> ChangeLog<CAPACITY> {
 
     /// Returns a page of the changes that are asked for. The log must have all changes up to `end`.
     pub fn page(&self, asked: &ChangesSince, end: Position, count: u64) -> ChangePage {
-        let mut page = ChangePage { changes: None, next: end, has_more: false, count };
+        let mut page = ChangePage { changes: None, next: end, newest: end.revision, count };
         let is_covered =
             |it: &Position| it.rebuilds == end.rebuilds && (self.start..=end.revision).contains(&it.revision);
         let Some(since) = asked.position.filter(is_covered) else { return page };
@@ -92,7 +93,6 @@ impl<const CAPACITY: usize> ChangeLog<CAPACITY> {
         for &(revision, change) in self.entries.range(self.first_after(since.revision)..) {
             if changes.len() >= PAGE_CHANGES && revision > last {
                 page.next.revision = last;
-                page.has_more = true;
                 break;
             }
             last = revision;
@@ -105,7 +105,7 @@ impl<const CAPACITY: usize> ChangeLog<CAPACITY> {
 layout!(struct Position { rebuilds, revision, epoch });
 layout!(struct BlobChange { blob, blocks });
 layout!(struct ChangesSince { position, volumes });
-layout!(struct ChangePage { changes, next, has_more, count });
+layout!(struct ChangePage { changes, next, newest, count });
 
 #[cfg(test)]
 mod tests {
@@ -119,7 +119,7 @@ mod tests {
             let position = Some(Position { rebuilds, revision, epoch: 0 });
             let end = Position { rebuilds: 1, revision: 2000, epoch: 0 };
             let page = log.page(&ChangesSince { position, volumes: [volume].into() }, end, 0);
-            (page.changes.map(|changes| changes.len()), page.next.revision, page.has_more)
+            (page.changes.map(|changes| changes.len()), page.next.revision, page.next.revision < page.newest)
         };
         assert_eq!(ask(1, 1, 1), (Some(4098), 1367, true));
         assert_eq!(ask(1, 1367, 1), (Some(1899), 2000, false));

@@ -110,7 +110,11 @@ impl Volumes {
             if batch.is_empty() {
                 break;
             }
-            self.fetch_all(batch).await;
+            self.fetch_all(batch.clone()).await;
+            // These blobs are known to be committed, so they need not become candidates for garbage.
+            self.state(|state| {
+                batch.iter().for_each(|block| _ = state.written.remove(&(owner, block.blob())))
+            });
             self.keep_up(rounds).await;
         }
     }

@@ -81,6 +81,8 @@ impl Volumes {
         held: &BTreeSet<u32>,
         own: &BTreeSet<u32>,
     ) -> Result<(), Error> {
+        // Stop at the revision that the first answer names, because a busy owner always has more.
+        let mut target = u64::MAX;
         loop {
             let asked = ChangesSince { position: known.position, volumes: held.iter().copied().collect() };
             let page = owner.changes_since(asked).await?;
@@ -97,10 +99,11 @@ impl Volumes {
                 }
             }
             known.position = Some(page.next);
-            if !page.has_more {
+            target = target.min(page.newest);
+            if page.next.revision >= target {
                 known.epoch = page.next.epoch;
                 known.changes = Some((page.count, known.epoch));
-                known.is_settled = true;
+                known.is_settled = page.next.revision == page.newest;
                 return Ok(());
             }
         }

@@ -36,7 +36,7 @@ impl BlobChanges {
         let count = View::new(state, 0).change_count(now.epoch)?;
         self.log.forget(oldest.revision);
         let Some(since) = asked.position.and_then(|since| resume(since, oldest, now)) else {
-            return Ok(ChangePage { changes: None, next: now, has_more: false, count });
+            return Ok(ChangePage { changes: None, next: now, newest: now.revision, count });
         };
         let asked = ChangesSince { position: Some(since), volumes: asked.volumes.clone() };
         if self.end.rebuilds != now.rebuilds || !(since.revision..=now.revision).contains(&self.end.revision)
@@ -48,7 +48,7 @@ impl BlobChanges {
             page = Self::starting_at(since).read(state, &asked, count)?;
         }
         page.next = position_at(state, page.next.revision.cast_signed())?;
-        page.has_more = page.next.revision < now.revision;
+        page.newest = now.revision;
         Ok(page)
     }
 

@@ -148,7 +148,7 @@ fn a_replicas_cache_serves_members_at_any_position() {
         let mut nonces = Vec::new();
         while position.is_some() {
             let page = cache.page(&bucket.0, &ChangesSince { position, volumes: vec![2] }).unwrap();
-            position = page.has_more.then_some(page.next);
+            position = (page.next.revision < page.newest).then_some(page.next);
             nonces.extend(page.changes.unwrap().iter().map(|change| change.blob.nonce));
         }
         assert_eq!(nonces, Vec::from_iter((first..1500).step_by(3)));
