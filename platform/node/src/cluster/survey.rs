@@ -96,7 +96,8 @@ pub(super) struct Surveys {
     disks: Probe<[DiskSpace; 2]>,
     refusals: Probe<Refusals>,
     states: Probe<States>,
-    usage: Probe<Usage>,
+    /// The usage, and when it may be measured again.
+    usage: Probe<(Usage, Option<Instant>)>,
     process_load: Rate,
 }
 
@@ -214,7 +215,7 @@ impl Cluster {
         }
         let Surveys { disks, refusals, states, usage, process_load, .. } = &self.surveys;
         let (_, _, _, is_recent) = tokio::join!(
-            usage.refresh(PROBE_TIMEOUT, self.deferred(Self::measure_usage)),
+            usage.refresh(PROBE_TIMEOUT, self.deferred(Self::recent_usage)),
             disks.refresh(PROBE_TIMEOUT, self.deferred(Self::measure_disks)),
             refusals.refresh(PROBE_TIMEOUT, self.deferred(Self::find_refusals)),
             states.refresh(STATES_TIMEOUT, self.deferred(Self::inspect_states)),
@@ -244,13 +245,22 @@ impl Cluster {
             is_outdated: !is_recent,
             withheld_bytes: self.node.disk_limits.withheld_bytes(),
             memory: self.memory_usage(),
-            usage: Usage { process_load, ..usage.last() },
+            usage: Usage { process_load, ..usage.last().0 },
         })
     }
 
     fn deferred<T>(self: &Arc<Self>, measure: fn(&Self) -> T) -> impl FnOnce() -> T + use<T> {
         let cluster = Arc::clone(self);
         move || measure(&cluster)
+    }
+
+    /// Thousands of replicas have as many files, so measuring may take at most a fiftieth of the time.
+    fn recent_usage(&self) -> (Usage, Option<Instant>) {
+        let began = Instant::now();
+        match self.surveys.usage.last() {
+            (usage, Some(until)) if began < until => (usage, Some(until)),
+            _ => (self.measure_usage(), Some(began + 50 * began.elapsed().min(PROBE_TIMEOUT))),
+        }
     }
 
     fn measure_disks(&self) -> [DiskSpace; 2] {

@@ -22,6 +22,9 @@ const TICKS_PER_SECOND: u64 = 100;
 /// A member may be this far ahead of the rate. It is the interval at which an idle balancer runs.
 const BURST_SECONDS: u64 = 5;
 
+/// A move that must wait longer is planned again only with the next sample of the loads.
+const SOON_SECONDS: u64 = 40;
+
 /// A member's part in one move.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Slot {
@@ -84,10 +87,8 @@ impl Debts {
         });
     }
 
-    fn is_ahead(&self, kind: GroupKind, member: u64) -> bool {
-        self.bytes
-            .get(&member)
-            .is_some_and(|it| it[kind as usize] > self.rate_bytes.saturating_mul(BURST_SECONDS))
+    fn is_ahead(&self, kind: GroupKind, member: u64, seconds: u64) -> bool {
+        self.bytes.get(&member).is_some_and(|it| it[kind as usize] > self.rate_bytes.saturating_mul(seconds))
     }
 }
 
@@ -97,6 +98,7 @@ pub(super) struct Allowance<'a> {
     pub slots: [Slots; KINDS],
     pub debts: Debts,
     pub cooling: &'a BTreeMap<GroupId, u64>,
+    /// True if a move has been refused that can soon begin.
     pub has_refused: bool,
 }
 
@@ -111,10 +113,9 @@ impl Limits for Allowance<'_> {
 
     fn admit(&mut self, kind: GroupKind, members: [u64; 2], bytes: u64) -> bool {
         let slots = &mut self.slots[kind as usize];
-        if !slots.has_free(&members.map(Slot::Other))
-            || members.iter().any(|it| self.debts.is_ahead(kind, *it))
-        {
-            self.has_refused = true;
+        let is_ahead = |seconds| members.iter().any(|it| self.debts.is_ahead(kind, *it, seconds));
+        if !slots.has_free(&members.map(Slot::Other)) || is_ahead(BURST_SECONDS) {
+            self.has_refused |= !is_ahead(SOON_SECONDS);
             return false;
         }
         slots.take(&members.map(Slot::Other));

@@ -16,6 +16,9 @@ use crate::cluster::decision::{Decision, Reason};
 use crate::cluster::placement::{Planner, Situation, Withdrawals};
 use crate::cluster::space::Space;
 
+/// How often in a row a measurement is repeated early because it lacks a member's usage.
+const MAX_REPEATS: u64 = 6;
+
 #[derive(Debug, Default)]
 pub(super) struct Scheduler {
     /// For each unreachable member, the tick at which this leader first failed to reach it.
@@ -32,6 +35,8 @@ pub(super) struct Scheduler {
     /// replica's id, and the tick at which that was last seen.
     overfilled: BTreeMap<(u64, GroupId), u64>,
     history: History,
+    /// The number of the last measurements that have lacked a member's usage.
+    incomplete: u64,
     /// True if the last plan has balanced anything, or would have without the limits.
     is_balancing: bool,
 }
@@ -51,6 +56,7 @@ impl Scheduler {
             }
         }
         space.misfits = self.overfilled.keys().copied().collect();
+        self.incomplete = if space.usage.len() < space.for_groups.len() { self.incomplete + 1 } else { 0 };
         self.history.sample(&space, timing, now);
         self.space = Some((space, now));
     }
@@ -186,7 +192,8 @@ impl Scheduler {
             self.is_balancing
                 || self.history.is_sample_due(now)
                 || *space.directory != *directory
-                || !up.iter().all(|member| space.usage.contains_key(member))
+                || (1..=MAX_REPEATS).contains(&self.incomplete)
+                || !up.iter().all(|member| space.for_groups.contains_key(member))
         };
         let is_due =
             || !self.begun.is_empty() || (can_balance && self.space.as_ref().is_none_or(is_outdated));

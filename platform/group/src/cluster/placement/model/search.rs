@@ -78,12 +78,11 @@ impl Model<'_> {
         }
         // The loads are about to change while a busy group moves, or a member is away.
         let Self { situation, nodes, groups, .. } = &*self;
-        let is_gone = |id| (situation.is_dead)(id) || situation.directory.is_drained(id);
+        let is_away = |id| !(situation.is_up)(id) && !(situation.is_dead)(id);
         let is_steady = |group: &Group<'_>| {
-            !self.is_moving(group)
-                && group.replicas.iter().all(|at| nodes[*at].is_active || is_gone(nodes[*at].id))
+            !self.is_moving(group) && !group.replicas.iter().any(|at| is_away(nodes[*at].id))
         };
-        if groups.iter().filter(|group| group.load.leader > 0.0).all(is_steady) {
+        if groups.iter().filter(|group| group.load.leader > 0.0 && !group.is_fixed).all(is_steady) {
             self.relieve(limits, &mut found);
         }
         found
