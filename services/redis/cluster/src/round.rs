@@ -1,10 +1,12 @@
 //! The requests that a router has planned, and their replies until it is their turn.
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
 
+use crate::frames::error;
 use crate::merge::Merge;
 use crate::topology::ShardId;
 
@@ -115,17 +117,30 @@ impl Round {
         part.reply = reply;
     }
 
+    /// Fails the first job's parts at the front of `queue`, if its replies exceed the limit already. Returns
+    /// true if there were any.
+    pub fn refuse_excess(&mut self, queue: &mut VecDeque<usize>, limit_bytes: usize) -> bool {
+        let Some(job) = self.jobs.get(self.head) else { return false };
+        let parts = job.parts.clone();
+        let before = queue.len();
+        if self.parts[parts.clone()].iter().map(|part| part.reply.len()).sum::<usize>() > limit_bytes {
+            let refusal = error("ERR the reply is too large for this cache");
+            while let Some(part) = queue.pop_front_if(|part| parts.contains(&*part)) {
+                self.answer(part, refusal.clone());
+            }
+        }
+        queue.len() < before
+    }
+
     pub fn take_reply(&mut self, part: usize) -> Bytes {
         let reply = core::mem::take(&mut self.parts[part].reply);
         self.held_bytes -= reply.len();
         reply
     }
 
+    /// Does not include `held_bytes`.
     pub fn memory(&self) -> usize {
-        self.request_bytes
-            + self.held_bytes
-            + self.parts.len() * size_of::<Part>()
-            + self.jobs.len() * size_of::<Job>()
+        self.request_bytes + self.parts.len() * size_of::<Part>() + self.jobs.len() * size_of::<Job>()
     }
 
     /// Ends a round whose jobs have all been finished.

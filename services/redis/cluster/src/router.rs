@@ -209,8 +209,9 @@ impl Router {
         input + self.round.memory() + self.output_memory() + self.session_bytes
     }
 
+    /// Includes the replies that wait for their turn.
     pub fn output_memory(&self) -> usize {
-        self.output.bytes + self.output.written_bytes
+        self.output.bytes + self.output.written_bytes + self.round.held_bytes
     }
 
     /// Returns a shard that may no longer have data that are in the large buffers.

@@ -52,8 +52,10 @@ impl Rule {
         let mut first = None;
         let mut is_mixed = false;
         command.visit_hashed_names(args, &mut |name| {
-            let slot = key_slot(name);
-            is_mixed |= *first.get_or_insert(slot) != slot;
+            if !is_mixed {
+                let slot = key_slot(name);
+                is_mixed = *first.get_or_insert(slot) != slot;
+            }
         });
         match (first, command.name) {
             _ if is_mixed => Rule::CrossSlot,

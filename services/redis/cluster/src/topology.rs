@@ -42,6 +42,8 @@ pub struct Layout {
     /// False for a plain cache, which is routed as one shard.
     pub is_sharded: bool,
     pub is_proxy: bool,
+    /// The memory of the whole cache.
+    pub memory_bytes: u64,
     /// The first shard, and all others that have slots or take part in a migration.
     pub shards: Vec<Shard>,
     /// All slots, in ascending order.

@@ -174,6 +174,7 @@ impl Routed {
                 Mail::LoginDue => self.is_aborted |= router.is_refused() && router.is_idle(),
                 Mail::Deleted(group) if group != paths.first.group => {
                     paths.by_shard.remove(&group);
+                    router.on_deleted(group, now_ms);
                     has_new_leaders = true;
                 }
                 Mail::Deleted(_) | Mail::Abort => self.is_aborted = true,

@@ -251,6 +251,8 @@ impl Service for RedisService {
         let deleted = self.ports.lock().as_mut().map(|ports| ports.close_deleted(directory));
         deleted.into_iter().flatten().for_each(|name| tracing::info!(cache = name, "deleted"));
         let listed: BTreeSet<_> = directory.of_kind(GroupKind::Cache).map(|(_, entry)| entry.id).collect();
+        // Routers must stop using a shard before they hear that it is deleted.
+        self.shared.update_topologies();
         let mut routes = self.shared.routes.write();
         let unlisted = routes.extract_if(..=directory.last_id(), |group, _| !listed.contains(group));
         unlisted.for_each(|(_, route)| route.close());

@@ -69,6 +69,7 @@ impl Shared {
         Layout {
             is_sharded: true,
             is_proxy: map.is_proxy,
+            memory_bytes: map.memory_bytes,
             ranges: map.ranges().map(|(range, shard)| (range.first..=range.last, shard)).collect(),
             version: map.generation.saturating_sub(migration.is_some_and(|it| !it.is_routed).into()),
             migrating: migration.map(|it| it.slots.first..=it.slots.last),

@@ -25,6 +25,10 @@ use crate::topology::{ShardId, TIMEOUT_MS};
 /// A client that leaves this many bytes of pushed messages unread is closed.
 const MAX_PUSHED_BYTES: usize = 32 << 20;
 
+/// A reply that is merged from several may be as large as the cache's memory, within these bounds.
+const MIN_MERGED_BYTES: u64 = 64 << 20;
+const MAX_MERGED_BYTES: u64 = 512 << 20;
+
 /// Requests are searched for removals only if the buffers have this size.
 const LARGE_BYTES: usize = 32 << 10;
 
@@ -71,6 +75,13 @@ impl Router {
         for lane in self.lanes.iter_mut().filter(|lane| lane.connection.member() == Some(member)) {
             lane.connection.on_lost(now_ms);
             lane.is_settled = false;
+        }
+    }
+
+    /// Reports that a shard has been deleted, so that no further response comes from it.
+    pub fn on_deleted(&mut self, shard: ShardId, now_ms: u64) {
+        if let Ok(at) = self.find_lane(shard) {
+            self.lanes[at].connection.on_lost(now_ms);
         }
     }
 
@@ -199,6 +210,14 @@ impl Router {
         let is_leaving = lane.is_retired && (!lane.queue.is_empty() || lane.connection.is_authenticated());
         if lane.retry_ms.take_if(|retry_ms| *retry_ms <= now_ms).is_some() || is_leaving {
             self.relocate(at);
+            return true;
+        }
+        let limit = self.topology.layout.memory_bytes.clamp(MIN_MERGED_BYTES, MAX_MERGED_BYTES);
+        if self.round.held_bytes as u64 > limit
+            && lane.connection.is_idle()
+            && lane.offset == 0
+            && self.round.refuse_excess(&mut lane.queue, limit as usize)
+        {
             return true;
         }
         let round = &self.round;

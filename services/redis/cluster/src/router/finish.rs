@@ -82,9 +82,10 @@ impl Router {
                 if is_error(&reply) {
                     return Some(reply);
                 }
-                self.unshared = Some(reply);
                 self.is_share_due = true;
-                None
+                self.unshared = Some(reply);
+                // A client that has deleted its own user cannot wait.
+                self.unshared.take_if(|_| self.is_closing)
             }
             Finish::Subscription => {
                 let replies = self.take_replies(parts);

@@ -4,6 +4,7 @@
 //! *guard* therefore follows it, which the shard declines unless it has as many slots as the router expects.
 
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -18,6 +19,9 @@ use crate::merge::Merge;
 use crate::round::{Finish, Shape};
 use crate::rules::Scope;
 use crate::topology::ShardId;
+
+/// Bounds the time for which splitting a request delays the other clients of a thread.
+const MAX_SPLIT_KEYS: usize = 100_000;
 
 impl Router {
     pub(super) fn shards_in(&self, scope: Scope) -> Vec<ShardId> {
@@ -91,6 +95,10 @@ impl Router {
                 return self.reply(error(CROSS_SLOT));
             }
         };
+        if args.len() - 1 > MAX_SPLIT_KEYS * words_per_key {
+            return self
+                .reply(error(format!("ERR a request over several slots may have {MAX_SPLIT_KEYS} keys")));
+        }
         let mut indexes = BTreeMap::new();
         let mut parts: Vec<(u16, Vec<&[u8]>)> = Vec::new();
         let mut sources = Vec::new();

@@ -110,6 +110,13 @@ fn a_change_of_settings_is_answered_once_it_is_shared() {
 }
 
 #[test]
+fn a_merged_reply_is_bounded() {
+    let mut world = World::new(true);
+    world.ask(1, "SETRANGE b 999999 x; SETRANGE f 999999 x");
+    world.check(1, &format!("MGET {} s; PING", "b f ".repeat(35)), "ERR; PONG");
+}
+
+#[test]
 fn replies_that_wait_for_their_turn_are_bounded() {
     let mut world = World::new(true);
     world.check(1, "SETRANGE a 299999 x", "300000");
