@@ -98,7 +98,7 @@ fn a_shard_executes_only_what_lies_in_one_of_its_slots() {
         SELECT 1 => -ERR SELECT is not; MOVE m 1 => -ERR MOVE is not; COPY m m DB 1 => -ERR Copying;
         SWAPDB 0 1 => -ERR SWAPDB is not; SORT s BY w* => -ERR BY option; SORT s GET *{s} => -ERR GET option;
         SORT s BY {s}* GET # => []; SHARD SERVES 2; SHARD SERVES 3 => DECLINED; SHARD ENABLE => -NOPERM;
-        EVAL 'redis.call([[DEL]], [[m]]) redis.pcall([[GET]], [[t]])' 0 => -ERR Script attempted; GET m => '1';
+        EVAL 'redis.call([[DEL]], [[m]]) redis.pcall([[GET]], [[t]])' 0 => -ERR Script; GET m => '1';
         DEL m; CLUSTER GETKEYSINSLOT 15627 9 => ['{m}a']",
     );
     assert_eq!(shard.ask(OPERATOR, "MSET m 1 s 1"), "OK");

@@ -2,6 +2,7 @@
 
 mod encodings;
 mod eviction;
+mod export;
 mod generator;
 mod keys;
 mod model;
