@@ -181,7 +181,7 @@ impl pb::caches_server::Caches for CachesAdmin {
         let needs_users = cache.is_complete && !before.is_complete && directory.has_closed_keyspaces();
         if needs_users {
             reconcile(caller.cluster(), entry.id, name).await?;
-        } else if cache.is_complete && !before.is_complete {
+        } else if !before.is_complete {
             shards::prepare(caller.cluster(), entry.id).await?;
         }
         options::prepare_resharding(caller.cluster(), entry.id, &current, &spec).await?;
@@ -222,7 +222,7 @@ impl pb::caches_server::Caches for CachesAdmin {
             let replies = caller.patiently(caches::execute(cluster, id, requests.clone())).await??;
             if is_sharded
                 && directory.cache_settings(id).is_complete
-                && quorate_redis_host::administrative_commands(&requests).is_some()
+                && shards::may_change_shared_state(&requests)
             {
                 shards::prepare_briefly(cluster, id).await;
             }

@@ -45,3 +45,11 @@ pub async fn prepare(cluster: &Cluster, cache: u32) -> Result<(), Status> {
 pub async fn prepare_briefly(cluster: &Cluster, cache: u32) {
     _ = tokio::time::timeout(SHARE_TIMEOUT, prepare(cluster, cache)).await;
 }
+
+/// Returns true for administrative commands, and for the end of an import, which may have loaded functions.
+pub fn may_change_shared_state(requests: &[u8]) -> bool {
+    let mut words = Vec::new();
+    quorate_resp::split_request(requests, &mut words);
+    matches!(words[..], [b"TRANSFER", b"CLOSE", ..])
+        || quorate_redis_host::administrative_commands(requests).is_some()
+}

@@ -63,6 +63,10 @@ pub async fn reconcile(cluster: &Cluster, id: u32, name: &str) -> Result<(), Sta
     loop {
         apply(cluster, id, &current).await?;
         if std::mem::replace(&mut current, wanted(cluster, name).await?) == current {
+            // The shards of a cache in the trash follow when it is restored, and logins are checked by the first.
+            if cluster.directory().is_trashed(id) {
+                return Ok(());
+            }
             return crate::shards::prepare(cluster, id).await;
         }
     }

@@ -55,6 +55,10 @@ pub(super) async fn load(
     mut rdb: File,
 ) -> Result<(), ClientError> {
     let load = Load::begin(client, id).await?;
+    if settings.options.shards.is_some() {
+        // Only an empty shard can take the durability none. The next call waits until all have it.
+        settings.configure(client, id, "requirepass", None).await?;
+    }
     // Apply the settings before loading: an earlier attempt may have created the cache with less memory.
     client
         .write(&pb::CacheSetRequest { id, settings: Some(settings.over(pb::CacheSettings::default())) })

@@ -235,7 +235,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
     ("figures", &["protocol", "raft", "paxos", "zab", "ring", "chord"]),
     ("search", &["protocol", "raft", "paxos", "zab"]),
     ("bench", &["api", "client", "tls"]),
-    ("transfer", &["api", "cache", "client", "commands", "rdb", "resp", "table", "tls"]),
+    ("transfer", &["api", "cache", "client", "commands", "memcached", "rdb", "resp", "table", "tls"]),
     ("ctl", &["api", "backup", "cli", "client", "kafka-ctl", "redis-ctl", "s3-ctl"]),
     ("quorate", &["api", "bench", "client", "ctl", "operations", "proxy", "server", "tls"]),
     ("admin", &["api", "config", "group", "kv", "node", "protocol"]),

@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
 use quorate_client::ClientError;
+use quorate_memcached::CAS_KEY;
 use quorate_resp::Frame;
 use quorate_table::{BatchWriter, DATABASES, Db, Edit, Entry, Mutation, SYSTEM, Table, Value};
 
@@ -64,11 +65,15 @@ impl<'a> CacheRestore<'a> {
     /// `read` must pass the saved bytes to the sink that it is given.
     pub fn send(mut self, read: &dyn Fn(Sink) -> Result<()>) -> Result<()> {
         let mut hidden: Option<Vec<u8>> = None;
+        let mut cas_counter: Option<Vec<u8>> = None;
         for_each_section(read, &mut |table, slots| {
+            if let Some(Value::String(counter)) = table.get(SYSTEM, CAS_KEY).map(|entry| entry.value) {
+                cas_counter = cas_counter.take().max(Some(counter.bytes().to_vec()));
+            }
             if let (None, Some(Some(first))) = (&hidden, self.groups.first_mut()) {
                 // The batch is still empty, and is never sent while it collects the hidden database.
                 table.iter(SYSTEM).try_for_each(|entry| first.add(SYSTEM, entry))?;
-                hidden = Some(first.batch.take().to_vec());
+                hidden = Some(first.batch.take());
             }
             for db in 0..DATABASES {
                 table
@@ -78,7 +83,17 @@ impl<'a> CacheRestore<'a> {
             }
             Ok(())
         })?;
-        let hidden = hidden.unwrap_or_default();
+        let mut hidden = hidden.unwrap_or_default();
+        if let Some(value) = &cas_counter {
+            // No shard may hand out a CAS number that an item of any saved shard has had.
+            let mut last = BatchWriter::default();
+            last.push(Mutation::Edit {
+                db: SYSTEM,
+                key: CAS_KEY,
+                edit: Edit::Put { value, expires_ms: None },
+            });
+            hidden.extend(last.take());
+        }
         self.groups.iter_mut().flatten().try_for_each(|group| group.flush(b"APPLY"))?;
         self.groups.iter_mut().rev().flatten().try_for_each(|group| group.send_batch(b"FINISH", &hidden))
     }
