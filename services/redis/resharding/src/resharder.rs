@@ -23,6 +23,8 @@ const MAX_RETRY_MS: u64 = 5_000;
 /// After this many failures in a row, resharding counts as stalled.
 const STALL_FAILURES: u32 = 3;
 
+const REMEDY: &str = "raise the cache's --memory, or delete keys";
+
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes {
     /// The most slots of one migration. Each migration searches all keys of its source twice, and a failure
@@ -216,22 +218,30 @@ impl Resharder {
         if let Some(why) = failure {
             return self.fail(why);
         }
-        if let Some(migration) = plan {
-            return self.begin_migration(&map, migration, &statuses);
-        }
-        self.failures = 0;
-        // The shards' memory may shrink at the end, so they must have deleted what they gave away.
-        let is_unsettled = |(shard, status): &(u32, ShardStatus)| {
-            status.is_busy || status.ownership != assignment(&map, *shard)
-        };
-        match map.is_resharding() {
-            false => Action::Wait(IDLE_MS),
-            true if statuses.iter().any(is_unsettled) => Action::Wait(MIN_RETRY_MS),
-            true => {
-                self.state = State::Changing;
-                Action::Change(MigrationStep::Finish { generation: map.generation })
+        match plan {
+            Some(migration) => self.begin_migration(&map, migration, &statuses),
+            None if map.is_resharding() => self.finish(&map, &statuses),
+            None => {
+                self.failures = 0;
+                Action::Wait(IDLE_MS)
             }
         }
+    }
+
+    /// The shards' memory may shrink at the end, so they must have deleted what they gave away, and fit.
+    fn finish(&mut self, map: &ShardMap, statuses: &[(u32, ShardStatus)]) -> Action {
+        let share = map.share_bytes();
+        for (shard, status) in statuses {
+            if status.is_busy || status.ownership != assignment(map, *shard) {
+                return Action::Wait(MIN_RETRY_MS);
+            }
+            if status.needed_bytes > share {
+                let why = format!("it holds {} bytes, but is to have {share}; {REMEDY}", status.needed_bytes);
+                return self.fail(blame(map, *shard, Err(why)));
+            }
+        }
+        self.state = State::Changing;
+        Action::Change(MigrationStep::Finish { generation: map.generation })
     }
 
     fn begin_migration(
@@ -249,7 +259,7 @@ impl Resharder {
             Action::Wait(MIN_RETRY_MS)
         } else if source.bytes > target.room_bytes {
             let why = format!(
-                "it has room for {} bytes, but the slots {} take {}; raise --memory, or delete keys",
+                "it has room for {} bytes, but the slots {} take {}; {REMEDY}",
                 target.room_bytes, plan.slots, source.bytes
             );
             self.fail(blame(map, plan.target, Err(why)))

@@ -6,14 +6,16 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use quorate_commands::shard_steps::{Inventory, Piece, ShardReply, ShardStep, Update};
 use quorate_commands::{
     ClientId, Conditions, Engine, Environment, Interpreter, Origin, Response, SessionUpdate, UnixTime,
     new_session,
 };
 use quorate_protocol::Random;
-use quorate_resp::{Frame, encode_request, split_request};
+use quorate_protocol::codec::Writer;
+use quorate_resp::{Frame, Reply, encode_request, split_request};
 use quorate_scripts::Lua;
-use quorate_table::Table;
+use quorate_table::{SlotSet, Table};
 
 pub const HASH_SEED: [u64; 2] = [1, 2];
 const CLIENT: ClientId = 1;
@@ -129,6 +131,7 @@ impl Leader {
 }
 
 pub fn run(data: &[u8]) {
+    _ = ShardReply::parse(data);
     let mut leader = Leader::default();
     KEYS.iter().for_each(|(_, requests)| leader.receive(requests.as_bytes()));
     leader.receive(data);
@@ -154,5 +157,30 @@ pub fn seeds() -> Vec<Vec<u8>> {
         "SRANDMEMBER s -2\nHRANDFIELD h -2 WITHVALUES\nSCAN 0 MATCH * COUNT 1\nLPOS l a RANK -1\n",
     ];
     let sessions = SESSIONS.map(|requests| format!("{requests}EXEC\n"));
-    each_command.chain(sessions).chain(with_options.map(String::from)).map(Vec::from).collect()
+    each_command
+        .chain(sessions)
+        .chain(with_options.map(String::from))
+        .map(Vec::from)
+        .chain(shard_seeds())
+        .collect()
+}
+
+/// Returns the steps of an export and of an import, and the reply to a step.
+fn shard_seeds() -> [Vec<u8>; 2] {
+    let piece = Piece { bytes: "\x01\0\x01k\x01v\0".into(), is_last: true, ..Piece::default() };
+    let changes = vec![(("users".into(), "ann".into()), Some("on".into()))];
+    let update = Update { base: (1, 0), changes, ..Update::default() };
+    let mut reply = Reply::new(false);
+    reply.bulk(&Writer::whole(&ShardReply::Update(update.clone())));
+    let steps = [
+        ShardStep::Assign { version: 2, slots: SlotSet::all() },
+        ShardStep::BeginExport { version: 3, slots: SlotSet::all(), piece_bytes: 999 },
+        ShardStep::Pull { version: 3 },
+        ShardStep::Assign { version: 4, slots: SlotSet::default() },
+        ShardStep::Compare(Inventory::default()),
+        ShardStep::Adopt(update),
+        ShardStep::BeginImport { version: 5, slots: SlotSet::all() },
+        ShardStep::Push { version: 5, piece },
+    ];
+    [steps.map(|step| step.request()).concat(), reply.into_bytes()]
 }

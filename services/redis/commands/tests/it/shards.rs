@@ -279,6 +279,7 @@ fn steps_and_their_replies_keep_their_encoding() {
             ownership,
             bytes: 1,
             room_bytes: 2,
+            needed_bytes: 3,
             is_busy: true,
             is_loading: false,
         }),

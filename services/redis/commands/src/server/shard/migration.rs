@@ -78,6 +78,7 @@ impl Engine {
             ownership,
             bytes: table.usage(slots).bytes as u64,
             room_bytes: if self.can_evict() { self.memory_limit() } else { free_bytes },
+            needed_bytes: if self.can_evict() { 0 } else { table.memory() as u64 },
             is_busy: !is_clean || self.shard_role.is_further && self.sharding.adopted.is_none(),
             is_loading: self.is_loading(),
         }))
@@ -197,7 +198,7 @@ impl Engine {
             let batch = core::mem::take(partial);
             let slots = slots.clone();
             self.apply_batch(&batch, &slots)
-                .inspect_err(|_| self.abandon_migration("a piece was malformed"))?;
+                .inspect_err(|_| self.abandon_migration("it has refused a piece"))?;
         }
         if let Some(Migration { slots, .. }) = self.sharding.migration.take_if(|_| piece.is_last) {
             if system_string(&self.db.table, CAS_COUNTER).unwrap_or_default() < &piece.cas_counter[..] {
@@ -220,6 +221,9 @@ impl Engine {
             let Mutation::Edit { db: 0, key, edit } = mutation else { return Err(MALFORMED) };
             let stays_within = match edit {
                 Edit::Rename { db, key } | Edit::Duplicate { db, key } => db == 0 && slots.has_key(key),
+                Edit::SetRange { offset, .. } if offset as u64 > self.db.conditions.memory_limit => {
+                    return Err("ERR a string is larger than its memory; raise the cache's --memory".into());
+                }
                 _ => true,
             };
             if !stays_within || !slots.has_key(key) {

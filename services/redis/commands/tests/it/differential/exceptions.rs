@@ -21,7 +21,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("monitor quit", "they take over or end the connection"),
     ("command commandlog config info latency memory role slowlog time", "they describe the server"),
     ("asking cluster readonly readwrite wait waitaof", "they involve other servers"),
-    ("sentinel transfer", "the oracle does not have them"),
+    ("sentinel shard transfer", "the oracle does not have them"),
     ("xgroup|help xinfo|help", "the texts are our own"),
 ];
 

@@ -1,0 +1,57 @@
+//! What a resharder makes of a survey. The simulator tests whole migrations (`proof/sim-caches`).
+
+use quorate_commands::shard_steps::{ShardReply, ShardStatus, ShardStep};
+use quorate_kv::{MigrationStep, ShardMap};
+use quorate_resharding::{Action, Resharder};
+use quorate_table::{Ownership, SlotSet};
+
+const LOW: std::ops::RangeInclusive<u16> = 0..=8_191;
+const HIGH: std::ops::RangeInclusive<u16> = 8_192..=16_383;
+
+fn map() -> ShardMap {
+    ShardMap::new(vec![1, 2], 1_000, false)
+}
+
+fn status(version: u64, served: SlotSet) -> ShardStatus {
+    let ownership = Ownership { version, served, frozen: SlotSet::default() };
+    ShardStatus { ownership, bytes: 100, room_bytes: 50, needed_bytes: 600, ..ShardStatus::default() }
+}
+
+/// Returns the action that follows a survey.
+fn round(resharder: &mut Resharder, map: &ShardMap, statuses: &[ShardStatus]) -> Action {
+    let mut action = resharder.advance(map, Ok(ShardReply::Done));
+    while let Action::Ask(shard, ShardStep::Survey(_)) = action {
+        let status = statuses.get(shard as usize - 1).cloned();
+        action = resharder.advance(map, status.map(ShardReply::Status).ok_or_else(|| "silence".into()));
+    }
+    action
+}
+
+fn stall(map: &ShardMap, statuses: &[ShardStatus]) -> String {
+    let mut resharder = Resharder::default();
+    (0..3).for_each(|_| assert!(matches!(round(&mut resharder, map, statuses), Action::Wait(_))));
+    resharder.stall().into()
+}
+
+#[test]
+fn a_lack_of_memory_stalls_with_a_reason() {
+    let statuses = |version| [LOW, HIGH].map(|slots| status(version, SlotSet::of(slots)));
+    let mut map = map();
+    map.wanted = 1;
+    assert!(stall(&map, &statuses(2)).starts_with("shard 1: it has room for 50 bytes"));
+    assert!(map.step(&MigrationStep::Begin(map.next_migration(1).unwrap())));
+    assert!(map.step(&MigrationStep::End { generation: 1 }));
+    map.wanted = 2;
+    assert!(stall(&map, &statuses(4)).starts_with("shard 1: it holds 600 bytes"));
+}
+
+#[test]
+fn an_empty_shard_gets_its_slots_only_if_no_other_has_their_keys() {
+    let after = |first| round(&mut Resharder::default(), &map(), &[first, ShardStatus::default()]);
+    let assignment = ShardStep::Assign { version: 2, slots: SlotSet::of(HIGH) };
+    assert_eq!(after(status(2, SlotSet::of(LOW))), Action::Ask(2, assignment));
+    let Action::Change(repair) = after(status(0, SlotSet::all())) else { panic!("no repair") };
+    let mut repaired = map();
+    assert!(repaired.step(&repair) && repaired.slot_count(2) == 0);
+    assert_eq!(stall(&map(), &[status(0, SlotSet::all())]), "shard 2: silence");
+}
