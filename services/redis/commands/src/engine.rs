@@ -252,9 +252,10 @@ impl Engine {
         client.all_subscriptions().for_each(|(topic, name)| self.db.channels.add(topic, name, id));
         self.db.trackers.set(id, client.tracking.clone());
         self.resume_sentinel_events(&client, now_ms);
+        // The cluster opens a session for each step that it asks of a shard.
+        self.db.counters.connections += u64::from(!self.is_shard() || !client.profile.origin.is_internal());
         self.put_client(Box::new(client));
         self.catch_up(id, missed.unwrap_or_default());
-        self.db.counters.connections += 1;
         Ok(())
     }
 

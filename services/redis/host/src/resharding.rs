@@ -77,16 +77,18 @@ pub async fn share(shared: &Arc<Shared>, cache: GroupId) -> Result<(), String> {
 
 /// Returns once all shards serve their slots, and have the shared state.
 pub async fn prepare(shared: &Arc<Shared>, cache: GroupId) -> Result<(), String> {
+    share(shared, cache).await?;
     let assigned = async {
         for shard in shards_of(shared, cache) {
             let request = Bytes::from_static(b"*2\r\n$5\r\nSHARD\r\n$5\r\nREADY\r\n");
-            while !shared.execute(shard, request.clone()).await.is_ok_and(|reply| reply == ":1\r\n") {
+            while shards_of(shared, cache).contains(&shard)
+                && !shared.execute(shard, request.clone()).await.is_ok_and(|reply| reply == ":1\r\n")
+            {
                 sleep(RETRY_INTERVAL).await;
             }
         }
     };
-    timeout(TIMEOUT, assigned).await.map_err(|_| "not all shards of the cache have a leader")?;
-    share(shared, cache).await
+    timeout(TIMEOUT, assigned).await.map_err(|_| "not all shards of the cache have a leader".into())
 }
 
 /// Waits for some time, or until the map is another than `known`. Returns false if the worker must end.
@@ -97,9 +99,13 @@ async fn pause(maps: &mut watch::Receiver<ShardMap>, known: &ShardMap, duration:
 }
 
 async fn keep_sharing(shared: Arc<Shared>, cache: GroupId, mut maps: watch::Receiver<ShardMap>) {
+    let mut has_failed = false;
     loop {
         let known = maps.borrow().clone();
-        if let Err(why) = share(&shared, cache).await {
+        let outcome = share(&shared, cache).await;
+        if !std::mem::replace(&mut has_failed, outcome.is_err())
+            && let Err(why) = outcome
+        {
             tracing::warn!(group = cache, why, "a shard may lack its cache's newest users and settings");
         }
         if !pause(&mut maps, &known, SHARING_INTERVAL).await {

@@ -23,6 +23,9 @@ const MAX_RETRY_MS: u64 = 5_000;
 /// After this many failures in a row, resharding counts as stalled.
 const STALL_FAILURES: u32 = 3;
 
+/// After this many rounds, a shard that is still busy counts as failing.
+const MAX_BUSY_ROUNDS: u32 = 400;
+
 const REMEDY: &str = "raise the cache's --memory, or delete keys";
 
 #[derive(Clone, Copy, Debug)]
@@ -99,6 +102,7 @@ pub struct Resharder {
     sizes: Sizes,
     state: State,
     failures: u32,
+    busy_rounds: u32,
     last_failure: String,
     bug: Option<Bug>,
 }
@@ -165,6 +169,19 @@ impl Resharder {
         self.back_off()
     }
 
+    fn await_shard(&mut self, map: &ShardMap, shard: u32) -> Action {
+        if self.busy_rounds < MAX_BUSY_ROUNDS {
+            self.busy_rounds += 1;
+            return Action::Wait(MIN_RETRY_MS);
+        }
+        self.fail(blame(map, shard, Err("it still deletes keys, or lacks the cache's settings".into())))
+    }
+
+    fn note_progress(&mut self) {
+        self.failures = 0;
+        self.busy_rounds = 0;
+    }
+
     fn back_off(&self) -> Action {
         Action::Wait((MIN_RETRY_MS * ((1 << self.failures.min(16)) - 1)).min(MAX_RETRY_MS))
     }
@@ -197,8 +214,10 @@ impl Resharder {
         let mut shards = Vec::new();
         for (shard, ShardStatus { ownership, .. }) in statuses {
             let wanted = assignment(map, *shard);
-            if *ownership != wanted && (is_complete || ownership.version == migrating_version(map.generation))
-            {
+            let dropped = ownership.frozen.difference(&wanted.served);
+            let is_settled = ownership.version == migrating_version(map.generation)
+                && statuses.iter().any(|(_, other)| dropped.is_subset(&other.ownership.served));
+            if *ownership != wanted && (is_complete || is_settled) {
                 shards.insert(
                     if ownership.served.is_subset(&wanted.served) { 0 } else { shards.len() },
                     *shard,
@@ -222,7 +241,7 @@ impl Resharder {
             Some(migration) => self.begin_migration(&map, migration, &statuses),
             None if map.is_resharding() => self.finish(&map, &statuses),
             None => {
-                self.failures = 0;
+                self.note_progress();
                 Action::Wait(IDLE_MS)
             }
         }
@@ -233,7 +252,7 @@ impl Resharder {
         let share = map.share_bytes();
         for (shard, status) in statuses {
             if status.is_busy || status.ownership != assignment(map, *shard) {
-                return Action::Wait(MIN_RETRY_MS);
+                return self.await_shard(map, *shard);
             }
             if status.needed_bytes > share {
                 let why = format!("it holds {} bytes, but is to have {share}; {REMEDY}", status.needed_bytes);
@@ -256,7 +275,7 @@ impl Resharder {
         if source.is_loading || target.is_loading {
             self.fail("an import or a restore of the cache is unfinished".into())
         } else if source.is_busy || target.is_busy {
-            Action::Wait(MIN_RETRY_MS)
+            self.await_shard(map, if source.is_busy { plan.source } else { plan.target })
         } else if source.bytes > target.room_bytes {
             let why = format!(
                 "it has room for {} bytes, but the slots {} take {}; {REMEDY}",
@@ -320,7 +339,7 @@ impl Resharder {
             (Phase::Fence, Ok(ShardReply::Status(_))) => end,
             (Phase::Fence, other) => return self.fail(blame(map, target, other)),
             (Phase::Route, _) => {
-                self.failures = 0;
+                self.note_progress();
                 end
             }
             (Phase::End, _) if map.generation == generation && map.migration.is_none() => {

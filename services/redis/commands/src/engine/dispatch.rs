@@ -250,7 +250,7 @@ impl Engine {
             }
             self.track_keys(client, command, args);
             self.feed_monitors(client, command, args);
-            self.db.counters.commands += 1;
+            self.db.counters.commands += u64::from(command.name != "shard|step");
             if command.has(READ) {
                 self.db.counters.misses += lookups[0];
                 self.db.counters.hits += lookups[1];
