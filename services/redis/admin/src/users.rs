@@ -63,8 +63,9 @@ pub async fn reconcile(cluster: &Cluster, id: u32, name: &str) -> Result<(), Sta
     loop {
         apply(cluster, id, &current).await?;
         if std::mem::replace(&mut current, wanted(cluster, name).await?) == current {
-            // The shards of a cache in the trash follow when it is restored, and logins are checked by the first.
+            // A resharding pauses in the trash, so a new shard may not become ready until the restore.
             if cluster.directory().is_trashed(id) {
+                crate::shards::prepare_briefly(cluster, id).await;
                 return Ok(());
             }
             return crate::shards::prepare(cluster, id).await;
