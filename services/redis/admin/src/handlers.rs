@@ -185,7 +185,8 @@ impl pb::caches_server::Caches for CachesAdmin {
             shards::prepare(caller.cluster(), entry.id).await?;
         }
         options::prepare_resharding(caller.cluster(), entry.id, &current, &spec).await?;
-        let cache = change(&caller, name, alteration).await?;
+        let changed = change(&caller, name, alteration).await;
+        let cache = changed.map_err(|error| options::explain_failure(error, &current, &spec))?;
         if needs_users {
             reconcile(caller.cluster(), entry.id, name).await?;
         }

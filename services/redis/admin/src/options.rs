@@ -71,3 +71,13 @@ pub async fn prepare_resharding(
     }
     Ok(())
 }
+
+/// Adds what [`prepare_resharding`] has done to the error of the directory's change.
+pub fn explain_failure(error: Status, before: &CacheSpec, after: &CacheSpec) -> Status {
+    if before.options.shards != 0 || after.options.shards == 0 {
+        return error;
+    }
+    let state =
+        "the cache already refuses other databases and commands over several slots: repeat the command";
+    Status::new(error.code(), format!("{}; {state}", error.message()))
+}

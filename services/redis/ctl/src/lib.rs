@@ -212,10 +212,13 @@ async fn set(
     check_change(name, before, wanted)?;
     settings.check_reads(wanted)?;
     shards::check(context, wanted, sets_password && !settings.no_password).await?;
+    // Unchanged options are left out, so that this cannot reverse a concurrent resharding.
+    let sent =
+        pb::CacheSettings { options: wanted.options.filter(|it| Some(*it) != before.options), ..wanted };
     // The password is set last, so that no later failure can keep a new password from being printed.
     let cache = match wanted == before {
         true => Some(cache),
-        false => change_directory(&force.client(context), id, wanted, settings.no_password).await?,
+        false => change_directory(&force.client(context), id, sent, settings.no_password).await?,
     };
     settings.configure(&context.client, id, "requirepass", password.as_ref()).await.map_err(|error| {
         match wanted == before {
