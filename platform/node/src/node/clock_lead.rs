@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_directory::levels;
+use quorate_kv::levels;
 
 #[derive(Debug)]
 pub struct ClockLead(AtomicU64);
