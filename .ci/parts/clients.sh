@@ -194,6 +194,7 @@ beside s3 all_of_s3
 beside kafka all_of_kafka
 step redis_clients
 step redis_differential
+step proof/clients/redis/cluster.py --program "$quorate"
 step proof/clients/redis/memcached.py --program "$quorate"
 step mirror_clients
 for name in etcd s3 kafka space; do finish "$name"; done
