@@ -348,8 +348,9 @@ impl Adapter {
 
     fn on_error(&mut self, pending: Pending, text: &str) {
         let (code, reason) = text.split_once(' ').unwrap_or(("", text));
-        let is_fatal = code == "NOAUTH" || pending == Pending::Probe;
-        if !self.has_get_failed && (is_fatal || pending != Pending::Silence) {
+        // Only the end of its connection can tell a client that a write with `noreply` was not delivered.
+        let is_fatal = code == "NOAUTH" || matches!(pending, Pending::Probe | Pending::Silence);
+        if !self.has_get_failed {
             let side = if matches!(code, "NOAUTH" | "NOPERM") { "CLIENT" } else { "SERVER" };
             self.write_line(&format!("{side}_ERROR {reason}"));
         }

@@ -152,6 +152,12 @@ fn rights_are_checked_at_each_request() {
 }
 
 #[test]
+fn an_undelivered_write_without_a_reply_closes_the_connection() {
+    let mut port = Port::new(Driver::locked());
+    assert!(port.ask("delete k noreply|").starts_with("SERVER_ERROR") && port.adapter.is_closed());
+}
+
+#[test]
 fn other_protocols_are_refused() {
     let mut port = Port::new(Driver::new());
     assert_eq!(port.ask("POST / HTTP/1.1||flush_all|"), "");
