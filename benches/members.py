@@ -106,7 +106,7 @@ class Cluster(Quorate):
     def objects(self, seconds: int) -> None:
         self.load("put", len(self.commands), OBJECT_BYTES, OBJECTS_PER_SECOND * seconds, 3600, OBJECTS_PER_SECOND)
 
-    def put(self, keyspace: str, rate: int, seconds: int) -> None:
+    def put_keys(self, keyspace: str, rate: int, seconds: int) -> None:
         members = len(self.commands)
         flags = f"--clients {members} --connections {members} --rate {rate} --total {rate * seconds} --pids {os.getpid()}"
         report = json.loads(self.operate(f"bench put --json --keyspace {keyspace} {flags}"))
@@ -114,10 +114,10 @@ class Cluster(Quorate):
 
     def keyspaces(self, seconds: int) -> None:
         with concurrent.futures.ThreadPoolExecutor(KEYSPACES) as pool:
-            list(pool.map(lambda number: self.put(f"k{number}", PUTS_PER_SECOND // KEYSPACES, seconds), range(KEYSPACES)))
+            list(pool.map(lambda number: self.put_keys(f"k{number}", PUTS_PER_SECOND // KEYSPACES, seconds), range(KEYSPACES)))
 
     def default(self, seconds: int) -> None:
-        self.put("default", DEFAULT_PUTS_PER_SECOND, seconds)
+        self.put_keys("default", DEFAULT_PUTS_PER_SECOND, seconds)
 
     def idle(self, seconds: int) -> None:
         time.sleep(seconds)
