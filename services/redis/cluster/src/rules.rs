@@ -16,8 +16,8 @@ pub enum Scope {
     Node,
     /// All shards that have a leader.
     Cache,
-    /// The shards that the client has used.
-    Used,
+    /// The shards that may not have committed all of the client's writes.
+    Unconfirmed,
 }
 
 #[derive(PartialEq, Eq)]
@@ -91,7 +91,7 @@ fn without_keys(name: &str, args: &[&[u8]]) -> Rule {
         "dbsize" => Rule::Several(Scope::Keys, Merge::Sum),
         "randomkey" => Rule::Several(Scope::Keys, Merge::Choice),
         "flushall" | "flushdb" => Rule::Several(Scope::Keys, Merge::First),
-        "wait" | "waitaof" => Rule::Several(Scope::Used, Merge::Minimum),
+        "wait" | "waitaof" => Rule::Several(Scope::Unconfirmed, Merge::Minimum),
         "script|exists" => Rule::Several(Scope::Node, Merge::Minimum),
         "script|kill" | "function|kill" => Rule::Several(Scope::Node, Merge::Success),
         "client|list" => Rule::Several(Scope::Cache, Merge::Clients),

@@ -8,7 +8,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use quorate_commands::Command;
+use quorate_commands::{Command, has_unconfirmed_writes};
 use quorate_resp::Decimal;
 use quorate_table::key_slot;
 
@@ -28,11 +28,15 @@ impl Router {
         let topology = &self.topology;
         let is_own = |shard| self.is_proxy || topology.owner(shard) == Some(topology.own_master());
         let all = topology.layout.shards.iter().map(|shard| shard.id);
-        let mut shards = Vec::from_iter(all.filter(|&shard| match scope {
-            Scope::Keys => is_own(shard) && topology.slot_count(shard) > 0,
-            Scope::Node => is_own(shard) && topology.has_leader(shard),
-            Scope::Cache => topology.has_leader(shard),
-            Scope::Used => self.find_lane(shard).is_ok(),
+        let mut shards = Vec::from_iter(all.filter(|&shard| {
+            match scope {
+                Scope::Keys => is_own(shard) && topology.slot_count(shard) > 0,
+                Scope::Node => is_own(shard) && topology.has_leader(shard),
+                Scope::Cache => topology.has_leader(shard),
+                Scope::Unconfirmed => self
+                    .find_lane(shard)
+                    .is_ok_and(|at| has_unconfirmed_writes(self.lanes[at].connection.session())),
+            }
         }));
         if shards.is_empty() {
             shards.push(self.home);

@@ -14,6 +14,7 @@ fn a_failed_shard_costs_only_its_own_requests() {
     world.check(1, "", "UNCERTAIN; 1");
     world.now_ms += 7_000;
     world.check(2, "GET c; GET b; CLIENT SETNAME n", "MASTERDOWN; MASTERDOWN; 1; OK");
+    world.check(2, "WAITAOF 1 0 0", "[1 0]");
     assert!(world.ask(2, "INFO cluster").contains("quorate_shards_missing:1"));
     world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
     world.stalled.clear();

@@ -75,6 +75,11 @@ impl Identity {
     }
 }
 
+/// Returns true if a write was answered before its commit, and no `WAIT` has confirmed it.
+pub fn has_unconfirmed_writes(session: &[u8]) -> bool {
+    restore(session).bookmark.unconfirmed_epoch.is_some()
+}
+
 /// Returns the requests that repeat a session's subscriptions, except those to shard channels.
 pub fn resubscriptions(session: &[u8]) -> Vec<Bytes> {
     let client = restore(session);
