@@ -166,7 +166,7 @@ impl World {
             settled_ms: None,
             has_ended: false,
             trace: Trace::new(is_recording, |_| None),
-            stats: Stats::default(),
+            stats: Stats { runs: 1, ..Stats::default() },
             failure: None,
             numbers: 0,
         }

@@ -12,11 +12,6 @@ fn options(seed: u64) -> Options {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
-    assert_eq!(run(&options(0), None), run(&options(0), Some(&mut |_| {})));
-}
-
-#[test]
 fn every_planted_bug_is_found_by_a_seed_that_passes_without_it() {
     for &plant in Plant::ALL.iter().filter(|plant| plant.protocols().contains(&Protocol::Shards)) {
         let planted = Options { plant: Some(plant), ..options(0) };
@@ -27,6 +22,11 @@ fn every_planted_bug_is_found_by_a_seed_that_passes_without_it() {
 
 mod long {
     use super::*;
+
+    #[test]
+    fn the_same_seed_is_the_same_run() {
+        assert_eq!(run(&options(0), None), run(&options(0), Some(&mut |_| {})));
+    }
 
     #[test]
     fn no_property_is_violated() {

@@ -382,11 +382,9 @@ impl Engine {
             }
             rest = after;
             // The host charges a whole answer to one user.
-            if client.profile.user.as_ref().map(|user| user.id) != login {
-                break;
-            }
+            let has_new_user = client.profile.user.as_ref().map(|user| user.id) != login;
             // A message to the caller follows the answer, and must precede the replies to later requests.
-            if self.pending[earlier_responses..].iter().any(|(id, _)| *id == client.id) {
+            if has_new_user || self.pending[earlier_responses..].iter().any(|(id, _)| *id == client.id) {
                 break;
             }
         }

@@ -7,6 +7,8 @@ use alloc::vec::Vec;
 use crate::hash_slots::{SLOT_COUNT, SlotSet, key_slot};
 use crate::hashing::cursor_of;
 
+const BLOCK_SLOTS: usize = 128;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub keys: usize,
@@ -19,6 +21,8 @@ pub(crate) struct Census {
     pub cursor: u64,
     /// This is empty until the first key is counted.
     by_slot: Vec<Usage>,
+    /// The sums of consecutive slots, which make a long range cheap to add up.
+    by_block: Vec<Usage>,
 }
 
 impl Census {
@@ -31,20 +35,26 @@ impl Census {
     pub fn replace(&mut self, slot: u16, old: Usage, new: Usage) {
         if self.by_slot.is_empty() {
             self.by_slot = [Usage::default()].repeat(SLOT_COUNT.into());
+            self.by_block = [Usage::default()].repeat(self.by_slot.len() / BLOCK_SLOTS);
         }
-        let usage = &mut self.by_slot[usize::from(slot)];
-        usage.keys = usage.keys - old.keys + new.keys;
-        usage.bytes = usage.bytes - old.bytes + new.bytes;
+        let slot = usize::from(slot);
+        for usage in [&mut self.by_slot[slot], &mut self.by_block[slot / BLOCK_SLOTS]] {
+            usage.keys = usage.keys - old.keys + new.keys;
+            usage.bytes = usage.bytes - old.bytes + new.bytes;
+        }
     }
 
     pub fn usage(&self, slots: &SlotSet) -> Usage {
         let mut sum = Usage::default();
         for range in slots.ranges() {
-            for usage in
-                self.by_slot.get(usize::from(range.start)..usize::from(range.end)).unwrap_or_default()
-            {
+            let mut slot = usize::from(range.start);
+            let end = usize::from(range.end).min(self.by_slot.len());
+            while slot < end {
+                let is_block = slot.is_multiple_of(BLOCK_SLOTS) && slot + BLOCK_SLOTS <= end;
+                let usage = if is_block { self.by_block[slot / BLOCK_SLOTS] } else { self.by_slot[slot] };
                 sum.keys += usage.keys;
                 sum.bytes += usage.bytes;
+                slot += if is_block { BLOCK_SLOTS } else { 1 };
             }
         }
         sum

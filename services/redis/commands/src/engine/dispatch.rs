@@ -146,8 +146,7 @@ impl Engine {
         }
         let admitted = command.and_then(|command| {
             client.last_command = command.name;
-            check_available(&self.db, client, command, flags)?;
-            self.check_slots(client, command, args, flags)?;
+            self.check_state(client, command, args, flags)?;
             if is_queued {
                 self.check_pinning(client, bytes)?;
             }
@@ -186,6 +185,13 @@ impl Engine {
             reply.error(b"ERR the command was executed, but its reply is too large for this cache");
         }
         Ok(None)
+    }
+
+    /// Checks that neither an import nor a shard's slots rule a request out.
+    #[inline]
+    fn check_state(&self, client: &Client, command: &Command, args: Args, flags: u32) -> Result {
+        check_available(&self.db, client, command, flags)?;
+        if self.is_shard() { self.check_slots(client, command, args, flags) } else { Ok(()) }
     }
 
     /// Checks that a client may keep this many more bytes in use. All clients share one budget.
