@@ -282,6 +282,10 @@ impl Model<'_> {
         let mut best: Option<(f64, Step)> = None;
         for step in groups.into_iter().flat_map(|group| self.reliefs(group, node, moves_replicas)) {
             let Some(to) = step.to.or(step.leader) else { continue };
+            // Otherwise noise would pass a small group back and forth between two equally busy members.
+            if MAX_LOAD * self.nodes[to].loads[which] > self.nodes[node].loads[which] {
+                continue;
+            }
             let cost = self.cost(step);
             if self.added_load(step, node, which) < 0.0
                 && self.nodes[to].loads[which] + self.added_load(step, to, which) <= ceiling
