@@ -54,7 +54,7 @@ impl Target {
         let (name, listed) = first.directory.as_deref()?.iter().find(|(_, listed)| listed.id == group)?;
         let table = &first.members;
         let replicas = || listed.replicas.iter().copied().map(NodeId);
-        // A new system group may have few of the voters yet. Until it has most of them, all its replicas vote.
+        // A new system group may have few of the voters yet. Until it has most, all its replicas vote.
         let has_observers = table.has_observers()
             && name.strip_prefix(GroupKind::of(name).name("").as_str()).is_some_and(is_system_group)
             && 2 * replicas().filter(|node| table.is_voter(node.0)).count() > table.quorum_voters().count();

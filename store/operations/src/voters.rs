@@ -1,4 +1,4 @@
-//! `quorate voters`, and the task that carries out the [choice of the voters](quorate_group::cluster::voters).
+//! `quorate voters`, and the task that runs the [choice of the voters](quorate_group::cluster::voters).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

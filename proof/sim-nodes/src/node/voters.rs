@@ -10,7 +10,7 @@ use crate::base::env::Env;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// A voter is replaced after this many election timeouts. That is soon enough for ordinary faults to cause it.
+/// A voter is replaced after this many election timeouts. Ordinary faults last long enough for that.
 const REPLACEMENT_TIMEOUTS: u64 = 2;
 
 impl Host {
