@@ -60,7 +60,7 @@ pub use interpreter::{
 pub use quorate_data::database::Counters;
 pub use registry::{commands, is_repeatable, keys_of, may_block, may_remove};
 pub use server::REDIS_VERSION;
-pub use session::identity::{Identity, has_unconfirmed_writes, resubscriptions};
+pub use session::identity::{Identity, Unconfirmed, resubscriptions};
 pub use session::{Origin, new_session, updated_user};
 pub use settings::{Durability, Reads, Settings};
 pub use sharding::ShardRole;

@@ -1,14 +1,14 @@
 //! Plans the requests that concern several slots or shards.
 //!
 //! A request about all keys names no slot, so a shard cannot tell that it was routed by an old topology. A
-//! *guard* therefore follows it, which the shard declines unless it has as many slots as the router expects.
+//! *guard* therefore precedes and follows it, which the shard declines unless it has the expected slots.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use quorate_commands::{Command, has_unconfirmed_writes};
+use quorate_commands::{Command, Unconfirmed};
 use quorate_resp::Decimal;
 use quorate_table::key_slot;
 
@@ -27,17 +27,19 @@ impl Router {
     pub(super) fn shards_in(&self, scope: Scope) -> Vec<ShardId> {
         let topology = &self.topology;
         let is_own = |shard| self.is_proxy || topology.owner(shard) == Some(topology.own_master());
+let unconfirmed = |shard| self.find_lane(shard).map_or(Unconfirmed::None, |at| Unconfirmed::of(self.lanes[at].connection.session()));
         let all = topology.layout.shards.iter().map(|shard| shard.id);
         let mut shards = Vec::from_iter(all.filter(|&shard| {
             match scope {
                 Scope::Keys => is_own(shard) && topology.slot_count(shard) > 0,
                 Scope::Node => is_own(shard) && topology.has_leader(shard),
                 Scope::Cache => topology.has_leader(shard),
-                Scope::Unconfirmed => self
-                    .find_lane(shard)
-                    .is_ok_and(|at| has_unconfirmed_writes(self.lanes[at].connection.session())),
-            }
+    Scope::Unconfirmed => unconfirmed(shard) != Unconfirmed::None,
         }));
+// As in a plain cache, a loss that has been reported does not count against later writes.
+if scope == Scope::Unconfirmed && shards.iter().any(|it| unconfirmed(*it) == Unconfirmed::Unreported) {
+shards.retain(|shard| unconfirmed(*shard) == Unconfirmed::Unreported);
+}
         if shards.is_empty() {
             shards.push(self.home);
         }
@@ -52,17 +54,27 @@ impl Router {
         self.round.can_block = command.can_block();
         self.add_job(Finish::Merge(merge));
         for shard in self.shards_in(scope) {
-            self.add_part(shard, Shape::Single, request.clone());
             if scope == Scope::Keys && self.topology.layout.is_sharded {
-                self.add_guard(shard, request.clone());
+                self.add_guarded_part(shard, request.clone(), request.clone());
+            } else {
+                self.add_part(shard, Shape::Single, request.clone());
             }
         }
     }
 
-    fn add_guard(&mut self, shard: ShardId, request: Bytes) {
-        let count = Decimal::new(self.topology.slot_count(shard) as i64);
-        self.add_part(shard, Shape::Guard, frames::request(&[b"SHARD", b"SERVES", &count]));
-        self.round.guarded = Some(request);
+    /// `original` is the client's request.
+    fn add_guarded_part(&mut self, shard: ShardId, request: Bytes, original: Bytes) {
+        let ranges = self.topology.layout.ranges.iter().filter(|(_, id)| *id == shard);
+        let bounds = ranges.flat_map(|(range, _)| [*range.start(), *range.end()]);
+        let mut numbers = Vec::from([Decimal::new(self.topology.slot_count(shard) as i64)]);
+        numbers.extend(bounds.map(|slot| Decimal::new(i64::from(slot))));
+        let mut words = Vec::from([&b"SHARD"[..], &b"SERVES"[..]]);
+        words.extend(numbers.iter().map(|number| &number[..]));
+        let guard = frames::request(&words);
+        self.add_part(shard, Shape::Guard, guard.clone());
+        self.add_part(shard, Shape::Single, request);
+        self.add_part(shard, Shape::Guard, guard);
+        self.round.guarded = Some(original);
     }
 
     pub(super) fn plan_info(&mut self, command: &Command, request: &Bytes) {
@@ -80,9 +92,9 @@ impl Router {
         let position = Decimal::new(cursor.position as i64);
         let mut words: Vec<&[u8]> = args.to_vec();
         words[1] = &position[..];
-        self.ask(shards[cursor.index], frames::request(&words), Finish::Merge(Merge::Scan(cursor)));
-        self.add_guard(shards[cursor.index], request);
-    }
+self.add_job(Finish::Merge(Merge::Scan(cursor)));
+self.add_guarded_part(shards[cursor.index], frames::request(&words), request);
+}
 
     /// Makes one request for each slot of a request's keys, if its command allows that.
     pub(super) fn split(&mut self, name: &str, args: &[&[u8]]) {

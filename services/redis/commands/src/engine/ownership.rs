@@ -65,6 +65,7 @@ impl Demand {
             (Keys::None, "shard|serves") => {
                 self.is_frozen |= !shard.frozen.is_empty();
                 self.is_foreign |= parse_integer(args[2]) != Some(shard.served.count() as i64);
+                self.is_foreign |= !has_ranges(shard, &args[3..]);
             }
             (Keys::None, "cluster") if is(args[1], "countkeysinslot") || is(args[1], "getkeysinslot") => {
                 let slot = args.get(2).and_then(|word| u16::try_from(parse_integer(word)?).ok());
@@ -102,6 +103,17 @@ impl Demand {
 fn is_routed(client: &Client) -> bool {
     let origin = &client.profile.origin;
     !origin.is_internal() || !origin.local_address.is_empty()
+}
+
+/// Returns true if the shard serves the ranges with these bounds, which must ascend.
+fn has_ranges(shard: &Ownership, bounds: Args) -> bool {
+    let slot = |word: &[u8]| u16::try_from(parse_integer(word)?).ok().filter(|slot| *slot < SLOT_COUNT);
+    let mut lowest = 0;
+    bounds.chunks(2).all(|pair| {
+        let Some((first, last)) = slot(pair[0]).zip(slot(pair[pair.len() - 1])) else { return false };
+        let is_ascending = core::mem::replace(&mut lowest, last + 1) <= first && first <= last;
+        is_ascending && (first..=last).all(|slot| shard.served.contains(slot))
+    })
 }
 
 fn is_queued(client: &Client, command: &Command) -> bool {

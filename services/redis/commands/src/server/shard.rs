@@ -6,7 +6,7 @@
 //! | `ENABLE` | makes an unsharded cache the owner of all slots, if it uses only database 0 |
 //! | `READY` | answers 1 once the shard has been assigned its slots |
 //! | `PROGRESS` | at the first shard, says why resharding is stalled |
-//! | `SERVES count` | is declined unless the shard serves so many slots. Any client may send it |
+//! | `SERVES count [first last]…` | is declined unless it serves so many slots, and these. It needs no right |
 
 mod migration;
 mod shared;
@@ -36,7 +36,7 @@ static SUBCOMMANDS: &[Command] = &[
     server("shard|enable", 2, ADMIN | NO_SCRIPT | MAY_WRITE | REPEATABLE, enable),
     server("shard|ready", 2, ADMIN | NO_SCRIPT | REPEATABLE, ready),
     server("shard|progress", 2, ADMIN | NO_SCRIPT | REPEATABLE, progress),
-    server("shard|serves", 3, NO_AUTH | NO_SCRIPT | REPEATABLE, serves),
+    server("shard|serves", -3, NO_AUTH | NO_SCRIPT | REPEATABLE, serves),
     help("shard|help"),
 ];
 

@@ -75,9 +75,23 @@ impl Identity {
     }
 }
 
-/// Returns true if a write was answered before its commit, and no `WAIT` has confirmed it.
-pub fn has_unconfirmed_writes(session: &[u8]) -> bool {
-    restore(session).bookmark.unconfirmed_epoch.is_some()
+/// Whether a session has writes that were answered before their commit, and that no `WAIT` has confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unconfirmed {
+    None,
+    /// The client has been told that they may be lost.
+    Reported,
+    Unreported,
+}
+
+impl Unconfirmed {
+    pub fn of(session: &[u8]) -> Unconfirmed {
+        match restore(session).bookmark {
+            Bookmark { unconfirmed_epoch: None, .. } => Unconfirmed::None,
+            Bookmark { is_doubt_reported: true, .. } => Unconfirmed::Reported,
+            _ => Unconfirmed::Unreported,
+        }
+    }
 }
 
 /// Returns the requests that repeat a session's subscriptions, except those to shard channels.
