@@ -17,7 +17,7 @@ import { dev, end, etcdctl, members } from "./processes.mjs";
 const HOSTILE = "<img src=x onerror=document.title='hit'>";
 
 const VIEWS = [
-  "cluster", "applications", "links", "events", "trash", "keyspaces", "keys", "watch", "leases", "users",
+  "cluster", "map", "applications", "links", "events", "trash", "keyspaces", "keys", "watch", "leases", "users",
   "buckets", "access", "repairs", "topics", "caches",
 ];
 
