@@ -22,8 +22,8 @@ pub(super) const EVICTIONS: [&str; 8] = [
 
 #[derive(Debug, Clone, Default, PartialEq, clap::Args)]
 pub(super) struct Settings {
-    /// Memory of the whole cache without its replicas, such as 256MB or 1GB; at least 8MB for each shard. As in
-    /// Redis, 1GB is 1024MB
+    /// Memory of the whole cache without its replicas, such as 256MB or 1GB; at least 8MB for each shard. As
+    /// in Redis, 1GB is 1024MB
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory: Option<u64>,
     /// Port on which every member serves this cache

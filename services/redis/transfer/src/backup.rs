@@ -1,7 +1,7 @@
 //! Saves a cache, and restores it. All of this blocks, and the caller makes the calls to the cluster.
 //!
-//! The saved form is the cache's journal, or an [`archive`] of its shards' journals. Each is loaded into a table
-//! in this process, which is then written as an RDB file (`rdb`), or sent to a new cache (`restore`).
+//! The saved form is the cache's journal, or an [`archive`] of its shards' journals. Each is loaded into a
+//! table in this process, which is then written as an RDB file (`rdb`), or sent to a new cache (`restore`).
 
 pub mod archive;
 mod rdb;

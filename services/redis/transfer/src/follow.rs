@@ -1,8 +1,8 @@
 //! Copies a running server, or all primaries of a Redis Cluster, each on a thread of its own.
 //!
-//! A cluster must keep its primaries and their slots meanwhile. A key that migrates is a deletion in one stream
-//! and an insertion in another, and nothing orders the two. After a failover, the copy may have writes that the
-//! source has lost. So either ends the import.
+//! A cluster must keep its primaries and their slots meanwhile. A key that migrates is a deletion in one
+//! stream and an insertion in another, and nothing orders the two. After a failover, the copy may have writes
+//! that the source has lost. So either ends the import.
 
 use std::net::Shutdown;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The cache that is being filled: routes a source's commands to the imports of its shards.
 //!
-//! Each primary of a source has its own copy of the `Target`. The streams of different primaries have no order
-//! among each other, which is harmless only while each keeps to its own slots. So a command that reaches
-//! beyond them ends the import.
+//! Each primary of a source has its own copy of the `Target`. The streams of different primaries have no
+//! order among each other, which is harmless only while each keeps to its own slots. So a command that
+//! reaches beyond them ends the import.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

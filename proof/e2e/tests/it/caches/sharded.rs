@@ -82,7 +82,10 @@ mod long {
             json(
                 &target,
                 0,
-                &format!("restore {folder} --cache-port jobs={} {restored}", target.cache_port(0)),
+                &format!(
+                    "restore {folder} --only jobs --cache-port jobs={} {restored}",
+                    target.cache_port(0)
+                ),
             );
             check(&target, 10_000, 1000);
             json(&target, 0, "cache delete jobs");

@@ -1,9 +1,9 @@
 //! The saved form of a sharded cache: the journals of its shards, each with the slots that count in it.
 //!
 //! After [`MAGIC`], a *section* is any number of chunks of one journal, each behind its length in four bytes,
-//! then a length of 0, and a bitmap of slots. Every slot is in exactly one section, although a journal may have
-//! more keys during a resharding. A section without slots is an abandoned attempt. The first one with slots is
-//! that of the first shard, and so has the users, settings and functions.
+//! then a length of 0, and a bitmap of slots. Every slot is in exactly one section, although a journal may
+//! have more keys during a resharding. A section without slots is an abandoned attempt. The first one with
+//! slots is that of the first shard, and so has the users, settings and functions.
 
 use quorate_cache::Loader;
 use quorate_table::{Malformed, Table};
