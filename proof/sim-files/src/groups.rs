@@ -328,7 +328,11 @@ impl Sim {
             }
             (Some(Plant::GarbageKept), Query::Unlisted(blobs)) => blobs.clear(),
             (Some(Plant::PositionKept), Query::BlobChanges(asked)) => {
-                asked.position.iter_mut().for_each(|it| it.rebuilds = 0)
+                if let Some(position) = &mut asked.position {
+                    let newest = self.world().buckets[&group].state.revision().unsigned_abs();
+                    position.rebuilds = 0;
+                    position.revision = position.revision.min(newest);
+                }
             }
             _ => {}
         }
