@@ -176,7 +176,7 @@ fn the_blocks_of_a_failed_disk_are_fetched_to_a_disk_that_was_added() {
     wait_until!(packs::blocks(&added).len() >= 6, TIMEOUT, "the blocks are not fetched");
     store.verify(0, BUCKET, &objects);
     assert!(store.status(1).to_string().contains("blocks-0"), "{}", store.status(1));
-    assert!(String::from_utf8_lossy(&store.cluster.run(&[1], &["status"]).stdout).contains("blocks-0"));
+    assert!(String::from_utf8_lossy(&store.cluster.run(&[1], &["status"]).stderr).contains("blocks-0"));
     store.cluster.shows(0, &format!("quorate_files_folder_failed{{folder={:?}}} 1", folder(&store, 0)));
 }
 
