@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn a_node_has_a_host_to_which_clients_can_connect() {
         let host = |client: &str, peer: &str| super::reachable(&[client.into()], &[peer.into()]).unwrap().0;
-        assert_eq!(host("https://a.example:1", "http://10.0.0.1:2"), "a.example");
+        assert_eq!(host("https://example.com:1", "http://10.0.0.1:2"), "example.com");
         assert_eq!(host("http://[::]:1", "http://[fd00::1]:2"), "fd00::1");
         assert_eq!(host("http://:1", "http://0.0.0.0:2"), "localhost");
     }

@@ -27,19 +27,22 @@ impl Router {
     pub(super) fn shards_in(&self, scope: Scope) -> Vec<ShardId> {
         let topology = &self.topology;
         let is_own = |shard| self.is_proxy || topology.owner(shard) == Some(topology.own_master());
-let unconfirmed = |shard| self.find_lane(shard).map_or(Unconfirmed::None, |at| Unconfirmed::of(self.lanes[at].connection.session()));
+        let unconfirmed = |shard| {
+            self.find_lane(shard)
+                .map_or(Unconfirmed::None, |at| Unconfirmed::of(self.lanes[at].connection.session()))
+        };
         let all = topology.layout.shards.iter().map(|shard| shard.id);
-        let mut shards = Vec::from_iter(all.filter(|&shard| {
-            match scope {
-                Scope::Keys => is_own(shard) && topology.slot_count(shard) > 0,
-                Scope::Node => is_own(shard) && topology.has_leader(shard),
-                Scope::Cache => topology.has_leader(shard),
-    Scope::Unconfirmed => unconfirmed(shard) != Unconfirmed::None,
+        let mut shards = Vec::from_iter(all.filter(|&shard| match scope {
+            Scope::Keys => is_own(shard) && topology.slot_count(shard) > 0,
+            Scope::Node => is_own(shard) && topology.has_leader(shard),
+            Scope::Cache => topology.has_leader(shard),
+            Scope::Unconfirmed => unconfirmed(shard) != Unconfirmed::None,
         }));
-// As in a plain cache, a loss that has been reported does not count against later writes.
-if scope == Scope::Unconfirmed && shards.iter().any(|it| unconfirmed(*it) == Unconfirmed::Unreported) {
-shards.retain(|shard| unconfirmed(*shard) == Unconfirmed::Unreported);
-}
+        // As in a plain cache, a loss that has been reported does not count against later writes.
+        if scope == Scope::Unconfirmed && shards.iter().any(|it| unconfirmed(*it) == Unconfirmed::Unreported)
+        {
+            shards.retain(|shard| unconfirmed(*shard) == Unconfirmed::Unreported);
+        }
         if shards.is_empty() {
             shards.push(self.home);
         }
@@ -92,9 +95,9 @@ shards.retain(|shard| unconfirmed(*shard) == Unconfirmed::Unreported);
         let position = Decimal::new(cursor.position as i64);
         let mut words: Vec<&[u8]> = args.to_vec();
         words[1] = &position[..];
-self.add_job(Finish::Merge(Merge::Scan(cursor)));
-self.add_guarded_part(shards[cursor.index], frames::request(&words), request);
-}
+        self.add_job(Finish::Merge(Merge::Scan(cursor)));
+        self.add_guarded_part(shards[cursor.index], frames::request(&words), request);
+    }
 
     /// Makes one request for each slot of a request's keys, if its command allows that.
     pub(super) fn split(&mut self, name: &str, args: &[&[u8]]) {

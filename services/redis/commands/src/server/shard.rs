@@ -6,7 +6,7 @@
 //! | `ENABLE` | makes an unsharded cache the owner of all slots, if it uses only database 0 |
 //! | `READY` | answers 1 once the shard has been assigned its slots |
 //! | `PROGRESS` | at the first shard, says why resharding is stalled |
-//! | `SERVES count [first last]…` | is declined unless it serves so many slots, and these. It needs no right |
+//! | `SERVES count [first last]…` | is declined unless it has so many slots, and these. Needs no right |
 
 mod migration;
 mod shared;
