@@ -58,10 +58,14 @@ mod long {
 
     /// Waits until nothing has moved for longer than the interval between measurements.
     fn await_rest(cluster: &Cluster) {
-        let is_at_rest = || {
-            let before = volume_moves(cluster, "");
-            sleep(Duration::from_secs(40));
-            volume_moves(cluster, "") == before && nodes(cluster).iter().all(|it| it["moving"] == 0)
+        let mut moves = 0;
+        let mut moved_at = Instant::now();
+        let mut is_at_rest = || {
+            sleep(Duration::from_secs(1));
+            if std::mem::replace(&mut moves, volume_moves(cluster, "")) != moves {
+                moved_at = Instant::now();
+            }
+            moved_at.elapsed().as_secs() > 40 && nodes(cluster).iter().all(|it| it["moving"] == 0)
         };
         wait_until!(is_at_rest(), 6 * TIMEOUT, "{:?}", nodes(cluster));
     }

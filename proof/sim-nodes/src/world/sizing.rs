@@ -53,9 +53,11 @@ pub fn traffic(members: usize) -> Result<Traffic, String> {
     cores::with(Protocol::Raft, None, || {
         let mut cluster = start(members);
         let keyspace = cluster.base.env.directory.get("k0").ok_or("the keyspace was not created")?.id;
+        let first = cluster.most_advanced(0).ok_or("no member runs")?.first();
+        let voters = first.status().membership.voters().nodes().len();
         let idle = run(&mut cluster, SECONDS * SECOND_US);
         let traffic = Traffic {
-            voters: cluster.members_table(0).quorum_voters().count(),
+            voters,
             idle: Sent { messages: idle.messages / SECONDS as f64, bytes: idle.bytes / SECONDS as f64 },
             default_put: put(&mut cluster, FIRST_GROUP, idle)?,
             keyspace_put: put(&mut cluster, keyspace, idle)?,
@@ -82,7 +84,7 @@ fn start(members: usize) -> Cluster {
     let trace = Trace::new(false, label::reader(Protocol::Raft));
     let mut cluster = Cluster::with_swarm(&Options::default(), swarm, trace);
     (0..members).for_each(|place| cluster.base.env.schedule_node(1, place, 0, NodeEvent::Start));
-    for _ in 0..30 + members {
+    for _ in 0..20 {
         run(&mut cluster, SECOND_US);
         let Some(meta) = cluster.most_advanced(0).map(|host| host.first().meta().clone()) else { continue };
         cluster.base.env.directory = meta.directory.unwrap_or_default();

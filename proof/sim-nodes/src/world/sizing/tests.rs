@@ -300,17 +300,11 @@ fn a_cache_can_take_all_memory_of_unequal_members() {
     assert_eq!([6, 5].map(|shards| fleet.create_cache(shards, false).is_some()), [false, true]);
 }
 
-#[test]
-fn only_a_put_to_the_default_keyspace_costs_more_with_more_members() {
-    let [three, five] = [3, 5].map(|members| super::traffic(members).expect("it serves"));
-    assert!(five.default_put.bytes > 1.8 * three.default_put.bytes, "{three:?} {five:?}");
-    assert!(five.keyspace_put.bytes < 1.1 * three.keyspace_put.bytes, "{three:?} {five:?}");
-}
-
 mod long {
     use std::time::{Duration, Instant};
 
     use super::*;
+    use crate::world::sizing::traffic;
 
     /// Tries all seeds, so that a failure shows how rare it is.
     fn for_many_seeds(property: fn(u64)) {
@@ -337,6 +331,13 @@ mod long {
     #[test]
     fn mixed_clusters_come_to_rest() {
         for_many_seeds(any_cluster_comes_to_rest);
+    }
+
+    #[test]
+    fn only_a_put_to_the_default_keyspace_costs_more_with_more_members() {
+        let [three, five] = [3, 5].map(|members| traffic(members).expect("it serves"));
+        assert!(five.default_put.bytes > 1.8 * three.default_put.bytes, "{three:?} {five:?}");
+        assert!(five.keyspace_put.bytes < 1.1 * three.keyspace_put.bytes, "{three:?} {five:?}");
     }
 
     #[test]
