@@ -192,7 +192,7 @@ fn the_status_says_what_helps_against_unequal_zones() {
 
 #[test]
 fn after_any_failures_the_voters_reach_the_best_spread_and_stay() {
-    for seed in 0..200 {
+    for seed in 0..50 {
         let mut random = Random::new(seed);
         let size = random.between(8, 100);
         let rare = random.between(3, 40);

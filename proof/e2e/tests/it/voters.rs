@@ -39,7 +39,7 @@ fn an_operator_sets_the_number_of_voters() {
     let (_, observers) = await_voters(&cluster, 0, 5);
     let at = observers[0];
     cluster.await_write(&[at]);
-    assert!(cluster.ok(at, &["voters"]).contains(&format!("m{at}, , observer")));
+    assert!(cluster.ok(at, &["voters", "-w", "simple"]).contains(&format!("m{at}, , observer")));
     assert!(!cluster.ok(at, &["member", "list"]).contains("true"), "an observer is not a learner");
     cluster.shows(at, "quorate_member_is_observer 1");
     cluster.shows(at, "quorate_cluster_fault_tolerance 2");
@@ -81,8 +81,8 @@ mod long {
         assert_serves(&cluster, at, voters[0]);
         let mut kafka = Client::new(vec![cluster.kafka_port(at)]);
         kafka.create_topic("t", 1, &[]);
-        let refusal = said(&cluster.run(&voters, &["move-leader", &format!("m{at}")]));
-        assert!(refusal.contains("bad leader transferee"), "{refusal}");
+        let refusal = || said(&cluster.run(&voters, &["move-leader", &format!("m{at}")]));
+        wait_until!(refusal().contains("bad leader transferee"), TIMEOUT, "{}", refusal());
 
         cluster.retry(&[at], &["node", "drain", &format!("m{}", voters[0])], TIMEOUT);
         wait_until!(
