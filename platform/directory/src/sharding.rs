@@ -183,6 +183,7 @@ impl Directory {
                 self.reset_lost_shard(*shard, *write_quorum, founders(replicas, voters))?;
             }
         }
+        self.forget_removed_caches();
         // A member that is overdrawn already must not block a change that takes nothing more from it.
         let charged = before.into_iter().filter(|(member, taken)| self.cache_memory_taken(*member) > *taken);
         self.check_cache_memory(&Vec::from_iter(charged.map(|(member, _)| member)))
@@ -267,7 +268,8 @@ impl Directory {
         Ok(self.last_id)
     }
 
-    /// Derives the entries of all shards from the first one and the map.
+    /// Derives the entries of all shards from the first one and the map. It must leave other caches alone: a
+    /// restore calls it while the restored entry is outside the directory.
     pub(crate) fn reconcile_shards(&mut self, cache: u32) {
         let Some(map) = self.sharding.maps.get(&cache) else { return };
         let Some((first, entry)) = self.keyspaces.iter().find(|(_, entry)| entry.id == cache) else { return };
@@ -290,7 +292,6 @@ impl Directory {
             self.caches.settings.insert(entry.id, cache_settings);
             self.keyspaces.insert(name, entry);
         }
-        self.forget_removed_caches();
     }
 
     /// Removes what remains of caches whose first or only group has been removed.
