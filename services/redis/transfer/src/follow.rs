@@ -51,10 +51,11 @@ pub async fn follow(
             "the cache is not empty; `quorate cache follow --replace` deletes its keys and functions first",
         ));
     }
-    let feeds = discover(source, &target)?;
+    let (feeds, mut links): (Vec<_>, Vec<_>) = discover(source, &target)?.into_iter().unzip();
     let mut used = 0_u64;
-    for feed in &feeds {
-        used = used.saturating_add(feed.labelled(feed.inspect())?.number("used_memory_dataset").unwrap_or(0));
+    for (feed, link) in feeds.iter().zip(&mut links) {
+        used = used
+            .saturating_add(feed.labelled(feed.inspect(link))?.number("used_memory_dataset").unwrap_or(0));
     }
     if used > totals.limit_bytes {
         eprintln!(
@@ -62,13 +63,13 @@ pub async fn follow(
             totals.limit_bytes
         );
     }
-    let streams = request_snapshots(&feeds).await?;
+    let streams = request_snapshots(&feeds, links).await?;
     target.begin(if replaces { "any" } else { "empty" }).await?;
     let copied = async {
         copy_all(&feeds, streams, quiet).await?;
         // A migration may have begun after the last periodic check.
         for feed in feeds.iter().filter(|feed| feed.node.is_some()) {
-            feed.labelled(feed.inspect())?;
+            feed.labelled(feed.source.connect().and_then(|mut link| feed.check_topology(&mut link)))?;
         }
         target.finish().await
     };
@@ -76,7 +77,7 @@ pub async fn follow(
     copied.await.map_err(|error| ClientError::Explained(Box::new(error), remedy.into()))
 }
 
-fn discover(source: &Source, target: &Target) -> Result<Vec<Feed>> {
+fn discover(source: &Source, target: &Target) -> Result<Vec<(Feed, Link)>> {
     let mut link = source.connect()?;
     let info = link.info()?;
     // A source that is a Quorate cache might be the target itself, which `replaces` would empty.
@@ -84,7 +85,7 @@ fn discover(source: &Source, target: &Target) -> Result<Vec<Feed>> {
         return Err(failure("the source is a cache of Quorate: use `quorate cache save` and `create --rdb`"));
     }
     if info.field("cluster_enabled") != Some("1") {
-        return Ok(vec![Feed { source: source.clone(), target: target.clone(), node: None }]);
+        return Ok(vec![(Feed { source: source.clone(), target: target.clone(), node: None }, link)]);
     }
     let topology = Arc::new(Topology::read(&mut link)?);
     let mut feeds = Vec::new();
@@ -93,16 +94,20 @@ fn discover(source: &Source, target: &Target) -> Result<Vec<Feed>> {
         let mut target = target.clone();
         target.label = format!("{}: ", source.address());
         target.scope = (topology.0.len() > 1).then(|| primary.slots.clone());
-        feeds.push(Feed { source, target, node: Some((Arc::clone(&topology), id.clone())) });
+        let feed = Feed { source, target, node: Some((Arc::clone(&topology), id.clone())) };
+        let link = feed.labelled(feed.source.connect())?;
+        feeds.push((feed, link));
     }
     Ok(feeds)
 }
 
 /// Asks all primaries at once, since each drops a replica that does not read its snapshot soon.
-async fn request_snapshots(feeds: &[Feed]) -> Result<Vec<Stream>> {
+async fn request_snapshots(feeds: &[Feed], links: Vec<Link>) -> Result<Vec<Stream>> {
     eprintln!("Waiting for the source's snapshot");
-    let request = |feed: Feed| tokio::task::spawn_blocking(move || feed.labelled(feed.open()));
-    let requests = Vec::from_iter(feeds.iter().cloned().map(request));
+    let request = |(feed, mut link): (Feed, Link)| {
+        tokio::task::spawn_blocking(move || feed.labelled(request_snapshot(&mut link)).map(|it| (link, it)))
+    };
+    let requests = Vec::from_iter(feeds.iter().cloned().zip(links).map(request));
     let mut streams = Vec::new();
     for request in requests {
         streams.push(request.await.map_err(broken)??);
@@ -142,9 +147,8 @@ impl Feed {
     }
 
     /// Refuses a source whose import is bound to fail, before the target cache's keys are deleted.
-    fn inspect(&self) -> Result<Info> {
-        let mut link = self.source.connect()?;
-        self.check_topology(&mut link)?;
+    fn inspect(&self, link: &mut Link) -> Result<Info> {
+        self.check_topology(link)?;
         let info = link.info()?;
         if info.field("role") != Some("master") {
             return Err(failure("the source is not a primary: name the server that takes the writes"));
@@ -155,12 +159,6 @@ impl Feed {
 
     fn check_topology(&self, link: &mut Link) -> Result {
         self.node.as_ref().map_or(Ok(()), |(topology, id)| topology.check(id, link))
-    }
-
-    fn open(&self) -> Result<Stream> {
-        let mut link = self.source.connect()?;
-        let snapshot = request_snapshot(&mut link)?;
-        Ok((link, snapshot))
     }
 
     async fn copy(&self, (link, snapshot): Stream, quiet: &Quiet, index: usize) -> Result {

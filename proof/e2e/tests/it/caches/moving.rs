@@ -224,7 +224,7 @@ fn newer_commands_are_translated_and_only_the_source_expires_keys() {
 }
 
 #[test]
-fn a_source_that_forbids_replicas_is_scanned_and_a_cluster_is_refused() {
+fn a_source_that_forbids_replicas_is_scanned_and_a_partial_cluster_is_refused() {
     let Some(mut source) = Source::start("REDIS_SERVER", "") else { return };
     let cluster = start(setup(1), "");
     source.fill();
