@@ -3,6 +3,7 @@
 
 mod usage;
 
+use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::quorate as pb;
@@ -129,7 +130,12 @@ async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, Client
                 "nothing has moved for {MOVE_TIMEOUT:?}: see `quorate node list` and `quorate files status`"
             )));
         }
-        progress.show(drain.text().map_or(state, |copied| format!("{replicas}; {copied}")));
+        progress.show(match drain.text() {
+            // A terminal cannot redraw a line that has wrapped.
+            Some(copied) if std::io::stderr().is_terminal() => format!("{replicas}; {copied}"),
+            Some(copied) => format!("{state}; {copied}"),
+            None => state,
+        });
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
