@@ -49,7 +49,7 @@ const PURE: [&str; 28] = [
 const WITH_FFI: [&str; 3] = ["web", "scenes", "quorate"];
 
 /// Libraries that pure crates may use.
-const PURE_LIBRARIES: [&str; 6] = ["bytes", "crc", "hashbrown", "libm", "sha2", "siphasher"];
+const PURE_LIBRARIES: [&str; 7] = ["base64", "bytes", "crc", "hashbrown", "libm", "sha2", "siphasher"];
 
 /// Pairs of a consensus protocol's crate and the files that may use it. No other file outside that crate may.
 const PROTOCOLS: [(&str, &[&str]); 3] = [
