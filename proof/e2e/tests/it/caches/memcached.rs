@@ -40,6 +40,6 @@ fn items_and_flushes_of_all_shards_survive_a_restore() {
     json(&cluster, 0, "cache set jobs --memcached-port 0");
     assert_eq!(idle.read(&mut [0]).expect("the connection is closed"), 0);
     json(&cluster, 0, "cache delete jobs");
-    json(&cluster, 0, &format!("restore {folder}"));
+    json(&cluster, 0, &format!("restore {folder} --only cache/jobs"));
     assert_eq!(ask(port, &gets), items);
 }
