@@ -137,7 +137,7 @@ mod long {
         let goes_on = || !is_spread.load(Ordering::Relaxed) && began.elapsed() < 7 * TIMEOUT;
         std::thread::scope(|scope| {
             for (at, (name, _)) in busy.iter().enumerate() {
-                let line = ["bench", "put", "--duration=10", "--rate=200", "--clients=4", "--keyspace", name];
+                let line = ["bench", "put", "--duration=10", "--warmup=0", "--clients=1", "--keyspace", name];
                 scope.spawn(move || {
                     while goes_on() {
                         cluster.run(&[at], &line);
