@@ -88,7 +88,7 @@ fn gap(values: &[f64]) -> f64 {
 fn unequal_disks_and_growth(seed: u64) {
     let mut fleet = Fleet::drawn(seed, &[1, 1, 1, 2, 2, 2].map(|size| size * DISK));
     let mean = fleet.random.between(8, 26) * GIB;
-    fleet.create(Volume, 64, mean * 3 / 4..mean * 5 / 4);
+    fleet.create(Volume, 64, mean / 2..mean * 3 / 2);
     fleet.create(Keyspace, 20, SMALL);
     assert!(gap(&fleet.used_percent()) > 10.0);
     assert!(fleet.settle().iter().all(|it| it.kind == Volume), "seed {seed}");

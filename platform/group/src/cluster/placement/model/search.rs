@@ -163,6 +163,13 @@ impl Model<'_> {
         if !(is_fuller || has_more(1.0) || kind.is_in_memory()) {
             return None;
         }
+        // Once volumes take real space, their count must not make disks less even. That would only have to be
+        // undone as they grow.
+        let must_narrow = !kind.has_consensus()
+            && self.disk(kind, from) != self.disk(kind, to)
+            && source.is_known()
+            && target.is_known()
+            && source.fill_with(0.0) > MAX_FILL_GAP;
         groups.iter().filter(|at| self.keeps_spread(**at, from, to)).find_map(|&at| {
             let group = &self.groups[at];
             // A leadership that has not been chosen follows from the new placement.
@@ -174,8 +181,8 @@ impl Model<'_> {
             let narrowing = fill_gap - (source.fill_with(-bytes) - target.fill_with(bytes));
             let is_fitting = bytes >= MIN_SIZE * self.means.replica_bytes && is_narrowed(fill_gap, narrowing);
             let for_bytes = (is_fuller && is_fitting && cost.bytes < 0.0).then_some(Reason::Bytes);
-            let reason =
-                for_bytes.or((cost.shards < 0.0 || has_more(group.weight)).then_some(Reason::Count))?;
+            let has_more = has_more(group.weight) && (!must_narrow || is_narrowed(fill_gap, narrowing));
+            let reason = for_bytes.or((cost.shards < 0.0 || has_more).then_some(Reason::Count))?;
             self.can_move(at, from, to).then_some((step, reason))
         })
     }
