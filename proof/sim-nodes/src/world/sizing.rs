@@ -24,8 +24,9 @@ use fleet::{Fleet, GIB};
 
 const SECOND_US: u64 = 1_000_000;
 
-/// The length of each measurement, and the number of puts in it.
-const SECONDS: u64 = 4;
+/// The length of each measurement, and the number of puts in it. Simulated nodes repeat their condition at
+/// this interval, so each measurement has that once.
+const SECONDS: u64 = 10;
 const PUTS: u64 = 400;
 
 const VALUE: &[u8] = &[0; 256];
@@ -84,7 +85,7 @@ fn start(members: usize) -> Cluster {
     let trace = Trace::new(false, label::reader(Protocol::Raft));
     let mut cluster = Cluster::with_swarm(&Options::default(), swarm, trace);
     (0..members).for_each(|place| cluster.base.env.schedule_node(1, place, 0, NodeEvent::Start));
-    for _ in 0..20 {
+    for _ in 0..15 {
         run(&mut cluster, SECOND_US);
         let Some(meta) = cluster.most_advanced(0).map(|host| host.first().meta().clone()) else { continue };
         cluster.base.env.directory = meta.directory.unwrap_or_default();
