@@ -27,6 +27,7 @@ pub mod images;
 pub mod link;
 mod liveness;
 pub mod names;
+mod pings;
 pub mod question;
 mod rate_limit;
 pub mod receiver;

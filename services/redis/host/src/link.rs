@@ -12,7 +12,7 @@ mod transport;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -41,6 +41,8 @@ pub struct Link {
     outbox: Mutex<Outbox>,
     filled: Notify,
     peer: AtomicU64,
+    /// The transport's checks since the last message that was not a heartbeat.
+    unused_checks: AtomicU32,
 }
 
 impl Link {
@@ -51,6 +53,9 @@ impl Link {
 
     /// Queues a message that is not a response. A request is charged to its session until it is answered.
     pub fn send(&self, message: Message) {
+        if !matches!(message, Message::Heartbeat { .. }) {
+            self.mark_used();
+        }
         self.outbox.lock().push(message, None);
         self.filled.notify_one();
     }
@@ -62,6 +67,7 @@ impl Link {
         Address { client, attachment, .. }: Address,
         mut response: Response,
     ) {
+        self.mark_used();
         if let Response::Answer(answer) = &mut response {
             answer.is_large_read &= route.can_report_congestion.load(Ordering::Relaxed);
         }
@@ -72,6 +78,10 @@ impl Link {
         }
         drop(outbox);
         self.filled.notify_one();
+    }
+
+    fn mark_used(&self) {
+        self.unused_checks.store(0, Ordering::Relaxed);
     }
 
     fn on_acknowledged(&self, bytes: u64) {

@@ -23,6 +23,7 @@ use bytes::{Buf, Bytes};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
+use super::pings::Pings;
 use super::registry::Frame;
 use super::socket::{TIMEOUT, Waker, wait_for};
 use super::stream::{Seal, split};
@@ -86,6 +87,7 @@ pub struct Link {
     out: Mutex<Out>,
     /// Wakes the connection's thread.
     waker: Waker,
+    pub(super) pings: Mutex<Pings>,
     pub traffic: Traffic,
 }
 
@@ -116,6 +118,7 @@ impl Link {
             closed: AtomicBool::new(false),
             out: Mutex::default(),
             waker: Waker::new()?,
+            pings: Mutex::new(Pings::new(Instant::now())),
             traffic: Traffic::default(),
         })
     }

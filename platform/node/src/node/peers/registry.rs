@@ -319,7 +319,12 @@ impl Peers {
     }
 
     pub(super) fn answer_ping(&self, from: NodeId, token: u64) {
+        let _corked = super::link::cork();
         if let Ok(frame) = (Packet::Pong { token }).encode() {
+            self.send(from, frame);
+        }
+        let is_due = self.link(from).is_some_and(|link| link.pings.lock().on_answer(Instant::now()));
+        if is_due && let Ok(frame) = self.ping() {
             self.send(from, frame);
         }
     }

@@ -24,9 +24,6 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before redialling after the loss of a working connection.
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How often a peer is sent a ping, to keep the connection alive and to measure the round-trip time.
-const PING_INTERVAL: Duration = Duration::from_millis(500);
-
 impl Peers {
     /// Sets the peers that this group needs. Then opens and closes links, so that there is a link to each
     /// peer that any group needs. If groups have different addresses for a peer, the addresses of the group
@@ -240,11 +237,14 @@ fn serve(
 ) -> io::Result<std::convert::Infallible> {
     let _tracked = peers.track(to, socket);
     loop {
-        link.write_backlog(socket, PING_INTERVAL)?;
+        let time_left = link.pings.lock().time_left(Instant::now());
+        link.write_backlog(socket, time_left)?;
         if peers.is_stopping() || link.is_closed() {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the link is closed"));
         }
-        link.send(peers.ping().map_err(io::Error::other)?);
+        if link.pings.lock().on_timer(Instant::now()) {
+            link.send(peers.ping().map_err(io::Error::other)?);
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use quorate_kv::levels;
 use quorate_node::NodeContext;
 use quorate_node::peers::tunnel::Tunnel;
 use quorate_node::ports::socket::Socket;
@@ -26,6 +27,11 @@ const MAX_UNSENT_BYTES: u32 = 128 << 10;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const CHECKS_PER_HEARTBEAT: u32 = 2;
+
+/// A link is unused once it has carried only heartbeats for this many checks. Each pair of members has two
+/// links, so frequent heartbeats on these would be a large part of an idle cluster's packets.
+const UNUSED_CHECKS: u32 = 50;
+const UNUSED_CHECKS_PER_HEARTBEAT: u32 = 20;
 
 /// A link ends after this many checks without input, if the member's main connection to the peer is silent
 /// too.
@@ -84,7 +90,10 @@ async fn read(
                 {
                     Some(Message::Heartbeat { member }) => link.peer.store(member, Ordering::Relaxed),
                     Some(Message::Acknowledge { bytes }) => link.on_acknowledged(bytes),
-                    Some(message) => receive(message).map_err(io::Error::other)?,
+                    Some(message) => {
+                        link.mark_used();
+                        receive(message).map_err(io::Error::other)?;
+                    }
                     None => {}
                 }
             }
@@ -116,15 +125,26 @@ async fn write(mut output: WriteHalf<Socket>, link: &Link) -> io::Result<Infalli
 /// Sends heartbeats, and fails once the peer has been silent for too long. It counts checks rather than time,
 /// so that a pause of this member is not held against the peer.
 async fn watch(node: &NodeContext, link: &Link, silent_checks: &AtomicU32) -> io::Result<Infallible> {
+    let mut since_heartbeat = 0;
     loop {
-        link.send(Message::Heartbeat { member: node.identity.member });
-        for _ in 0..CHECKS_PER_HEARTBEAT {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            let checks = silent_checks.fetch_add(1, Ordering::Relaxed) + 1;
-            let peer = NodeId(link.peer.load(Ordering::Relaxed));
-            if checks >= MAX_SILENT_CHECKS || checks >= SILENT_CHECKS && !node.peers.is_reachable(peer) {
-                return Err(io::ErrorKind::TimedOut.into());
-            }
+        if since_heartbeat == 0 {
+            link.send(Message::Heartbeat { member: node.identity.member });
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        // Earlier releases end a link after a short silence, whether or not it is used.
+        let is_unused = link.unused_checks.fetch_add(1, Ordering::Relaxed) >= UNUSED_CHECKS
+            && node.level.get() >= levels::CACHE_FLOW_CONTROL;
+        let period = if is_unused { UNUSED_CHECKS_PER_HEARTBEAT } else { CHECKS_PER_HEARTBEAT };
+        since_heartbeat = (since_heartbeat + 1) % period;
+        let checks = silent_checks.fetch_add(1, Ordering::Relaxed) + 1;
+        let peer = NodeId(link.peer.load(Ordering::Relaxed));
+        // An unused link is usually silent, so a mere suspicion must not end it.
+        let answers =
+            || if is_unused { node.peers.is_connected(peer) } else { node.peers.is_reachable(peer) };
+        if checks >= MAX_SILENT_CHECKS + period - CHECKS_PER_HEARTBEAT
+            || checks >= SILENT_CHECKS && !answers()
+        {
+            return Err(io::ErrorKind::TimedOut.into());
         }
     }
 }
