@@ -14,7 +14,9 @@ fn work(table: &mut Table, random: &mut Random) {
     let savepoint = table.savepoint();
     let [key, target] = &[(); 2].map(|()| name(random.below(KEYS)));
     match random.below(16) {
-        _ if table.get(0, key).is_none() => table.write(0, key, Edit::Create(Type::ALL[random.below(6) as usize])),
+        _ if table.get(0, key).is_none() => {
+            table.write(0, key, Edit::Create(Type::ALL[random.below(6) as usize]))
+        }
         0 => table.write(0, key, Edit::Rename { db: 0, key: target }),
         1 => table.write(0, key, Edit::Duplicate { db: 0, key: target }),
         2 => table.write(0, key, Edit::Expire(Some(random.below(100)))),
