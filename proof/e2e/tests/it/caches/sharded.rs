@@ -64,7 +64,21 @@ fn a_sharded_cache_is_administered_as_one() {
 mod long {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use quorate_harness::Setup;
+
     use super::*;
+    use crate::released::{folder, program_of};
+
+    #[test]
+    fn options_are_refused_where_release_0_4_would_ignore_them() {
+        let Some(release) = folder("-0.4") else { return };
+        let directory = tempfile::tempdir().expect("a folder");
+        let old = Setup { level: Some(6), ..Setup::new(program_of(&release, directory.path()), 1) };
+        let cluster = start(old.with_caches(), "");
+        let line = format!("cache set jobs --shards 2 --endpoints {}", cluster.endpoint(0));
+        let output = crate::common::quorate().args(line.split(' ')).output().expect("it runs");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("level 7"), "{output:?}");
+    }
 
     #[test]
     fn copies_from_a_resharding_have_every_key_once() {
