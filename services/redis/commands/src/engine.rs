@@ -89,6 +89,10 @@ pub struct Engine {
     pub(crate) commit_waits: BTreeSet<(u64, ClientId)>,
 }
 
+fn user_id(client: &Client) -> Option<u64> {
+    client.profile.user.as_ref().map(|user| user.id)
+}
+
 impl Engine {
     pub fn new(table: Table, environment: Box<dyn Environment>, random: Random) -> Self {
         Engine {
@@ -342,7 +346,7 @@ impl Engine {
         let mut rest = requests;
         let mut unfetched = requests.len();
         self.users.log_in_without_password(&mut client.profile);
-        let login = client.profile.user.as_ref().map(|user| user.id);
+        let login = user_id(client);
         while !rest.is_empty() && !client.closes && reply.mark() < ANSWER_BYTES && !self.db.has_worked_long()
         {
             let Some(after) = split_request(rest, &mut args) else { return Ok(Some(Response::Closed)) };
@@ -382,9 +386,9 @@ impl Engine {
             }
             rest = after;
             // The host charges a whole answer to one user.
-            let has_new_user = client.profile.user.as_ref().map(|user| user.id) != login;
+            let ends_call = user_id(client) != login || self.is_refused_multi(client, &args);
             // A message to the caller follows the answer, and must precede the replies to later requests.
-            if has_new_user || self.pending[earlier_responses..].iter().any(|(id, _)| *id == client.id) {
+            if ends_call || self.pending[earlier_responses..].iter().any(|(id, _)| *id == client.id) {
                 break;
             }
         }

@@ -36,3 +36,23 @@ fn a_sharded_cache_redirects_and_then_becomes_a_proxy_that_outlives_a_member() {
     cluster.kill(2);
     assert_eq!(client.call("EXISTS a b c"), "3");
 }
+
+mod long {
+    use std::thread::sleep;
+    use std::time::Duration;
+
+    use super::{Redis, setup, start};
+
+    #[test]
+    fn a_new_connection_waits_for_a_script_instead_of_failing() {
+        let cluster = start(setup(1).at_highest_level(), "--shards 2 --proxy");
+        let [mut busy, mut reader, mut killer] = [0; 3].map(|at| Redis::at(&cluster, at));
+        assert_eq!(busy.call("SET a 1"), "OK");
+        busy.send("EVAL repeat\tuntil(false) 1 b").expect("it is sent");
+        sleep(Duration::from_millis(300));
+        reader.send("GET a").expect("it is sent");
+        sleep(Duration::from_millis(300));
+        killer.call("SCRIPT KILL");
+        assert_eq!(reader.receive().expect("a reply"), "1");
+    }
+}

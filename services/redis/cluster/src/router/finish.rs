@@ -110,8 +110,10 @@ impl Router {
             self.is_closing = true;
             return Some(reply);
         }
-        self.is_probed = true;
+        let was_provisional = self.identity.is_provisional();
         self.adopt_identity(part, false);
+        // A login that the probe has made during a script needs a second probe, which waits for its end.
+        self.is_probed = was_provisional || !self.identity.is_provisional();
         None
     }
 

@@ -53,7 +53,9 @@ fn transactions_stay_atomic() {
     world.check(1, "MULTI; INCR a; EXEC", "OK; QUEUED");
     world.announce();
     world.check(1, "GET a", "nil; 2");
+    world.check(1, "MULTI; GET a; EXEC", "OK; QUEUED; [2]");
     world.everywhere(&["ACL", "SETUSER", "default", "-multi"]);
+    world.check(1, "MULTI; INCR a; EXEC; GET a", "OK; QUEUED; EXECABORT; 2");
     world.check(3, "MULTI; INCR a; EXEC; GET a", "OK; QUEUED; EXECABORT; 2");
 }
 

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_resp::{Reply, parse_integer, split_request};
-use quorate_table::{Ownership, SLOT_COUNT, key_slot};
+use quorate_table::{Ownership, SLOT_COUNT, hash_tag, key_slot};
 
 use super::Engine;
 use crate::args::is;
@@ -25,6 +25,9 @@ const CROSS_SLOT: Error = Error::text("CROSSSLOT Keys in request don't hash to t
 pub(crate) const NOT_SERVED: Error = Error::limit("TRYAGAIN The slot is moving, or belongs to another shard");
 const NOT_LOCAL: Error =
     Error::limit("ERR Script attempted to access a non local key in a cluster node. It was rolled back.");
+const PARTIAL: Error = Error::limit(
+    "ERR A script reaches only one shard's keys, so it cannot search or flush the cache. It was rolled back.",
+);
 
 /// The longest pause of writes for the sake of an export.
 const MAX_PAUSE_MS: u64 = 30;
@@ -116,6 +119,21 @@ fn has_ranges(shard: &Ownership, bounds: Args) -> bool {
     })
 }
 
+/// Returns true if a command on all keys would miss those of other shards.
+fn is_partial(shard: &Ownership, command: &Command, args: Args) -> bool {
+    let pattern: &[u8] = match command.name {
+        "keys" => args[1],
+        "scan" => {
+            args.chunks(2).skip(1).filter(|it| is(it[0], "match")).fold(&b""[..], |_, it| it[it.len() - 1])
+        }
+        "dbsize" | "flushall" | "flushdb" => b"",
+        _ => return false,
+    };
+    let prefix = pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default();
+    let is_local = hash_tag(prefix).is_some() && shard.served.has_key(prefix);
+    !is_local && shard.served.count() < usize::from(SLOT_COUNT)
+}
+
 fn is_queued(client: &Client, command: &Command) -> bool {
     client.profile.is_in_transaction && !command.has(NOT_QUEUED)
 }
@@ -196,8 +214,17 @@ impl Engine {
         }
     }
 
+    /// Returns true after a `MULTI` that has failed. The call must then end, since a router has told its
+    /// client that the next requests are queued.
+    pub(super) fn is_refused_multi(&self, client: &Client, args: Args) -> bool {
+        self.is_shard() && !client.profile.is_in_transaction && is(args[0], "multi")
+    }
+
     /// Checks a request within a script or an import.
     pub(crate) fn check_nested_slots(&self, client: &Client, command: &Command, args: Args) -> Result {
+        if is_routed(client) && self.db.shard.as_ref().is_some_and(|shard| is_partial(shard, command, args)) {
+            return Err(PARTIAL);
+        }
         match self.db.shard.as_ref().map(|shard| Demand::of(shard, client, command, args)) {
             Some(demand) if demand.is_foreign && is_routed(client) => Err(NOT_LOCAL),
             Some(demand) if demand.is_unserved() => Err(NOT_SERVED),

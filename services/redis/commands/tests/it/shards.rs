@@ -106,6 +106,18 @@ fn a_shard_executes_only_what_lies_in_one_of_its_slots() {
 }
 
 #[test]
+fn a_script_searches_only_within_a_slot_of_its_shard() {
+    let [mut shard, _] = shards();
+    expect(
+        &mut shard,
+        "SET {m}a 1; EVAL 'redis.call([[FLUSHALL]])' 0 => -ERR A script;
+        EVAL 'redis.call([[SCAN]], 0)' 0 => -ERR A script;
+        EVAL 'redis.call([[KEYS]], ARGV[1])' 0 *{m}* => -ERR A script;
+        EVAL 'return redis.call([[KEYS]], ARGV[1])' 0 {m}* => ['{m}a']",
+    );
+}
+
+#[test]
 fn a_cache_becomes_a_shard_only_if_it_uses_one_database() {
     let mut cache = Driver::new();
     cache.connect();
