@@ -75,8 +75,8 @@ pub struct ShardStatus {
     pub bytes: u64,
     /// How much the shard can import, by eviction if its policy allows that.
     pub room_bytes: u64,
-    /// The memory that the shard needs: all that it uses, unless it may evict.
-    pub needed_bytes: u64,
+    pub used_bytes: u64,
+    pub can_evict: bool,
     /// The shard still cleans up after a migration, or waits for the shared state.
     pub is_busy: bool,
     /// An operator's import or restore is unfinished.
@@ -143,7 +143,7 @@ layout!(enum ShardReply "shard reply" {
     5 => Update(update),
     6 => Behind,
 });
-layout!(struct ShardStatus { ownership, bytes, room_bytes, needed_bytes; flags is_busy, is_loading });
+layout!(struct ShardStatus { ownership, bytes, room_bytes, used_bytes; flags is_busy, is_loading, can_evict });
 layout!(struct Piece { number, bytes, cas_counter; flags is_partial, is_last });
 layout!(struct Inventory { base, digests });
 layout!(struct Update { base, revision, changes; flags is_partial });

@@ -250,12 +250,16 @@ impl Resharder {
     /// The shards' memory may shrink at the end, so they must have deleted what they gave away, and fit.
     fn finish(&mut self, map: &ShardMap, statuses: &[(u32, ShardStatus)]) -> Action {
         let share = map.share_bytes();
+        let used_bytes: u64 = statuses.iter().map(|(_, status)| status.used_bytes).sum();
+        // A cache that is nearly full evicts in any case, and its shards fill whatever share they have.
+        let is_full = used_bytes >= map.memory_bytes / 10 * 9;
         for (shard, status) in statuses {
             if status.is_busy || status.ownership != assignment(map, *shard) {
                 return self.await_shard(map, *shard);
             }
-            if status.needed_bytes > share {
-                let why = format!("it holds {} bytes, but is to have {share}; {REMEDY}", status.needed_bytes);
+            let may_evict = status.can_evict && (is_full || status.used_bytes <= share + share / 10);
+            if status.used_bytes > share && !may_evict {
+                let why = format!("it holds {} bytes, but is to have {share}; {REMEDY}", status.used_bytes);
                 return self.fail(blame(map, *shard, Err(why)));
             }
         }

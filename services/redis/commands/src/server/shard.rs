@@ -104,7 +104,10 @@ fn progress(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply
 }
 
 /// The count is compared where requests are declined.
-fn serves(_: &mut Engine, _: &mut Client, _: Args, reply: &mut Reply) -> Result {
+fn serves(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
+    if !engine.users.is_logged_in(&client.profile) {
+        return Err("NOAUTH Authentication required.".into());
+    }
     reply.ok();
     Ok(())
 }

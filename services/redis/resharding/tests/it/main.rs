@@ -14,7 +14,7 @@ fn map() -> ShardMap {
 
 fn status(version: u64, served: SlotSet) -> ShardStatus {
     let ownership = Ownership { version, served, frozen: SlotSet::default() };
-    ShardStatus { ownership, bytes: 100, room_bytes: 50, needed_bytes: 600, ..ShardStatus::default() }
+    ShardStatus { ownership, bytes: 100, room_bytes: 50, used_bytes: 600, ..ShardStatus::default() }
 }
 
 /// Returns the action that follows a survey.
@@ -43,6 +43,12 @@ fn a_lack_of_memory_stalls_with_a_reason() {
     assert!(map.step(&MigrationStep::End { generation: 1 }));
     map.wanted = 2;
     assert!(stall(&map, &statuses(4)).starts_with("shard 1: it holds 600 bytes"));
+
+    let mut evicting = statuses(4).map(|status| ShardStatus { can_evict: true, ..status });
+    let finish = Action::Change(MigrationStep::Finish { generation: 1 });
+    assert_eq!(round(&mut Resharder::default(), &map, &evicting), finish);
+    evicting[1].used_bytes = 0;
+    assert!(stall(&map, &evicting).starts_with("shard 1: it holds 600 bytes"));
 }
 
 #[test]

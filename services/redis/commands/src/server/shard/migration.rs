@@ -78,7 +78,8 @@ impl Engine {
             ownership,
             bytes: table.usage(slots).bytes as u64,
             room_bytes: if self.can_evict() { self.memory_limit() } else { free_bytes },
-            needed_bytes: if self.can_evict() { 0 } else { table.memory() as u64 },
+            used_bytes: table.memory() as u64,
+            can_evict: self.can_evict(),
             is_busy: !is_clean || self.shard_role.is_further && self.sharding.adopted.is_none(),
             is_loading: self.is_loading(),
         }))
