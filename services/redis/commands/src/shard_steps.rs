@@ -143,7 +143,9 @@ layout!(enum ShardReply "shard reply" {
     5 => Update(update),
     6 => Behind,
 });
-layout!(struct ShardStatus { ownership, bytes, room_bytes, used_bytes; flags is_busy, is_loading, can_evict });
+layout!(struct ShardStatus {
+    ownership, bytes, room_bytes, used_bytes; flags is_busy, is_loading, can_evict
+});
 layout!(struct Piece { number, bytes, cas_counter; flags is_partial, is_last });
 layout!(struct Inventory { base, digests });
 layout!(struct Update { base, revision, changes; flags is_partial });
