@@ -22,6 +22,7 @@ pub struct LabelCopy {
 
 /// Returns a folder's path in the form in which a copy has it.
 pub fn spelling(path: &Path) -> String {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
     path.components().as_path().to_string_lossy().replace('\n', " ")
 }
 
@@ -50,6 +51,16 @@ pub fn read(data_dir: &Path, member: u64) -> io::Result<Vec<LabelCopy>> {
 pub fn write(data_dir: &Path, file: &str, label: &Label, path: &Path) -> io::Result<()> {
     let text = format!("{}path {}\n", label.to_text(), spelling(path));
     RealDisk::unlocked(data_dir)?.replace_whole(file, text.as_bytes())
+}
+
+/// Saves the copy in `file` under another name and without its path, before a new folder takes that path.
+/// The old folder may only be unmounted, and can then still come back.
+pub fn retire(data_dir: &Path, member: u64, file: &str, nonce: u64) -> io::Result<()> {
+    let Some(copy) = read(data_dir, member)?.into_iter().find(|copy| copy.file == file) else {
+        return Ok(());
+    };
+    let name = format!("{FIRST}-{nonce:x}-replaced");
+    RealDisk::unlocked(data_dir)?.replace_whole(&name, copy.label.to_text().as_bytes())
 }
 
 pub fn remove(data_dir: &Path, file: &str) -> io::Result<()> {

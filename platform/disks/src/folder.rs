@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -42,6 +42,8 @@ pub enum FolderError {
     Undecided { path: PathBuf },
     #[error("{path} and {other} (--files-dir) have the same label, so one is a copy: name only one of them")]
     Copied { path: PathBuf, other: PathBuf },
+    #[error("{path} and {other} (--files-dir) are the same directory: name only one of them")]
+    Repeated { path: PathBuf, other: PathBuf },
     #[error(transparent)]
     Blocks(#[from] BlockError),
 }
@@ -177,7 +179,7 @@ impl Folder {
                 self.set_failure(Some(error.to_string()));
                 Ok(())
             }
-            Err(error @ FolderError::Refused { refusal: Refusal::Missing, .. })
+            Err(error @ FolderError::Refused { refusal: Refusal::Missing | Refusal::Unproven, .. })
                 if !self.shared.accepted.lock().is_empty() =>
             {
                 self.set_failure(Some(error.to_string()));
@@ -275,6 +277,11 @@ impl Folder {
                     let path = self.path.display();
                     tracing::warn!("{path} has no blocks; this member fetches those that it ought to have");
                 }
+                if self.shared.paths.len() > 1 {
+                    let retired =
+                        copies::retire(&self.shared.data_dir, self.shared.holder.member, &file, self.nonce);
+                    retired.map_err(|error| self.copy_error(error))?;
+                }
                 copies::remove(&self.shared.data_dir, &file).map_err(|error| self.copy_error(error))?;
                 label
             }
@@ -303,8 +310,15 @@ impl Folder {
     fn judge(&self, known: &Known) -> Result<Judgement, BlockError> {
         let Shared { holder, data_dir, consent, paths, accepted, .. } = &*self.shared;
         let all = copies::read(data_dir, holder.member).map_err(|error| self.copy_error(error))?;
-        let label = self.blocks.disk().label()?.and_then(|text| Label::parse(&text));
-        let has_packs = self.blocks.disk().has_packs()?;
+        // Reading a folder locks it for good. An empty mount point must stay unlocked, so that its disk is
+        // found once it is mounted. The verdict is `Missing` in that case.
+        let is_unmounted = !consent.replace_lost
+            && holder.origin != Origin::Founded
+            && copies::find(&all, None, &self.path).is_some()
+            && is_empty(&self.path);
+        let text = if is_unmounted { None } else { self.blocks.disk().label()? };
+        let label = text.and_then(|text| Label::parse(&text));
+        let has_packs = !is_unmounted && self.blocks.disk().has_packs()?;
         let own = copies::find(&all, label, &self.path);
         // A folder without a copy counts as an addition only beside a folder that is known to be this
         // member's, and never if it has blocks without a label. Otherwise it has taken another one's place.
@@ -449,4 +463,8 @@ impl Folder {
     fn copy_error(&self, error: io::Error) -> BlockError {
         BlockError::from_io(self.shared.data_dir.join(copies::FIRST).display().to_string(), error)
     }
+}
+
+fn is_empty(folder: &Path) -> bool {
+    std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
 }

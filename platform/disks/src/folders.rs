@@ -95,7 +95,20 @@ impl Folders {
     /// # Errors
     /// Fails if a folder would be refused.
     pub fn preview(&self, known: &Known) -> Result<(), FolderError> {
+        self.check_distinct()?;
         self.all().try_for_each(|folder| folder.preview(known))
+    }
+
+    fn check_distinct(&self) -> Result<(), FolderError> {
+        let mut seen = BTreeMap::<PathBuf, PathBuf>::new();
+        for path in &self.shared.paths {
+            if let Ok(real) = path.canonicalize()
+                && let Some(other) = seen.insert(real, path.clone())
+            {
+                return Err(FolderError::Repeated { path: path.clone(), other });
+            }
+        }
+        Ok(())
     }
 
     /// Runs the first [check](Self::check) of each folder.
@@ -103,6 +116,7 @@ impl Folders {
     /// # Errors
     /// Fails if a folder belongs to another member or is in use, or if all folders are missing.
     pub fn open(&self, known: &Known) -> Result<(), FolderError> {
+        self.check_distinct()?;
         if self.all().all(|folder| folder.is_consent_needless(known)) {
             return Err(self.slots[0].folder.refused(Refusal::NeedlessConsent));
         }

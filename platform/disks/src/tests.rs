@@ -111,7 +111,36 @@ fn an_added_folder_must_be_empty_or_known() {
     fs::rename(filled("c").path().join("c"), home.join("c")).unwrap();
     assert!(refusal("abc").contains("was written later"));
     fs::remove_file(home.join("c/label")).unwrap();
-    assert!(refusal("abc").contains("not known to belong"));
+    assert!(open(home, "abc").failures().unwrap().contains("not known to belong"));
     fs::copy(home.join("a/label"), home.join("c/label")).unwrap();
     assert!(refusal("abc").contains("have the same label"));
+    std::os::unix::fs::symlink(home.join("a"), home.join("l")).unwrap();
+    assert!(refusal("al").contains("the same directory"));
+}
+
+#[test]
+fn a_disk_is_used_when_it_is_mounted_late_or_after_it_was_given_up() {
+    let home = filled("ab");
+    let home = home.path();
+    let mount = || {
+        fs::remove_dir_all(home.join("b")).unwrap();
+        fs::rename(home.join("x"), home.join("b")).unwrap();
+    };
+    fs::rename(home.join("b"), home.join("x")).unwrap();
+    fs::create_dir(home.join("b")).unwrap();
+    let folders = open(home, "ab");
+    mount();
+    assert!(folders.check(1, &known()).unwrap());
+    assert_eq!((folders.failures(), folders.usage().blocks), (None, 4));
+    drop(folders);
+
+    fs::rename(home.join("b"), home.join("x")).unwrap();
+    assert_eq!(fill(&open_with(home, "ab", true).unwrap()), 2);
+    mount();
+    assert_eq!(open(home, "ab").failures(), None);
+}
+
+#[test]
+fn relative_paths_have_one_spelling() {
+    assert_eq!(crate::copies::spelling(Path::new("./b/")), crate::copies::spelling(Path::new("b")));
 }

@@ -212,7 +212,7 @@ experimental-watch-progress-notify-interval: 5e+09
     #[test]
     fn the_folders_of_blocks_are_a_list() {
         let odd = tempfile::Builder::new().prefix("a,b").tempdir().expect("a directory");
-        let config = serve(&format!("files-dir: [/a, {:?}, /b]", odd.path())).expect("a list").config;
+        let config = serve(&format!("files-dir: [/a, {:?}, ' /b']", odd.path())).expect("a list").config;
         assert_eq!(config.files_directories(), [Path::new("/a"), odd.path(), Path::new("/b")]);
     }
 

@@ -77,6 +77,7 @@ pub(super) fn paths(list: &str) -> Vec<PathBuf> {
         let count =
             (2..=parts.len()).rfind(|count| Path::new(&parts[..*count].join(",")).is_dir()).unwrap_or(1);
         let path = Vec::from_iter(parts.drain(..count)).join(",");
+        let path = if Path::new(&path).is_dir() { path.as_str() } else { path.trim() };
         paths.extend((!path.is_empty()).then(|| PathBuf::from(path)));
     }
     paths
