@@ -117,7 +117,10 @@ const REMEDIES: &[(&str, &str)] = &[
     ("unhealthy cluster", "a voter is not connected; `quorate status` shows the members"),
     ("in sync with leader", "wait until it has caught up"),
     ("member not found", "`quorate member list` shows the ids"),
-    ("bad leader transferee", "name a voting member that is up; `quorate member list` shows the ids"),
+    (
+        "bad leader transferee",
+        "name a voting member that is up; see `quorate voters` and `quorate member list`",
+    ),
     ("no connection available", "this member's disk is full or hangs: name another one with --endpoints"),
     ("etcdserver: no leader", "a majority of the members must run; `quorate status` shows them"),
     (
