@@ -41,6 +41,8 @@ step simulate 20 --protocol consensus --nodes 8 --set operations=30,keyspaces=1
 step simulate 1000 --protocol chord
 step simulate 800 --protocol files
 step simulate 100 --protocol topics
+step simulate 100 --protocol files --set files.has_growth=1
+step simulate 20 --protocol topics --set files.has_growth=1
 step simulate 600 --protocol caches
 step simulate 600 --protocol shards
 step simulate 2000 --protocol mirror
