@@ -215,6 +215,7 @@ impl pb::caches_server::Caches for CachesAdmin {
         let directory = current_directory(&caller).await?;
         find_group(&directory, id)?;
         let cluster = caller.cluster();
+        shards::check_import(directory.shard_map(id).map_or(0, |map| map.shards.len()), &requests)?;
         let is_sharded = directory.shard_map(id).is_some();
         let replies = if routed && is_sharded {
             let service = caches::service(cluster)?;

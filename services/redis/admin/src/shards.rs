@@ -53,3 +53,30 @@ pub fn may_change_shared_state(requests: &[u8]) -> bool {
     matches!(words[..], [b"TRANSFER", b"CLOSE", ..])
         || quorate_redis_host::administrative_commands(requests).is_some()
 }
+
+/// Refuses the import of a client of release 0.4, which would empty and lock only the first of several
+/// shards. Later releases mark the names of their attempts.
+pub fn check_import(shards: usize, requests: &[u8]) -> Result<(), Status> {
+    let mut words = Vec::new();
+    quorate_resp::split_request(requests, &mut words);
+    match words[..] {
+        [b"TRANSFER", b"OPEN", attempt, ..] if shards > 1 && !attempt.ends_with(b"-routed") => {
+            Err(Status::failed_precondition("quorate: the cache is sharded: use release 0.5 or later"))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_client_that_routes_imports_into_several_shards() {
+        for (shards, attempt, is_allowed) in [(0, "a", true), (2, "a", false), (2, "a-routed", true)] {
+            let mut request = Vec::new();
+            quorate_resp::encode_request(&["TRANSFER", "OPEN", attempt, "any"], &mut request);
+            assert_eq!(check_import(shards, &request).is_ok(), is_allowed);
+        }
+    }
+}

@@ -38,7 +38,8 @@ pub(crate) struct Import {
 
 impl Import {
     pub fn new(client: &Client, id: u32) -> Import {
-        let attempt = format!("{:016x}", RandomState::new().hash_one(id));
+        // By the suffix, a member knows that this client routes keys to their shards.
+        let attempt = format!("{:016x}-routed", RandomState::new().hash_one(id));
         Import {
             client: client.without_end(),
             id,

@@ -113,6 +113,27 @@ mod long {
     }
 
     #[test]
+    fn a_restore_warns_of_an_overfull_shard_and_of_a_closed_memcached_port() {
+        let cluster = start(setup(1).at_highest_level(), "");
+        let saved = cluster.home().join("saved").display().to_string();
+        json(
+            &cluster,
+            0,
+            &format!("cache set jobs --memory 16MB --memcached-port {}", cluster.cache_port(0) - 1),
+        );
+        for _ in 0..10 {
+            retry(&cluster, 0, &format!("RPUSH queue {}", "x".repeat(1_000_000)));
+        }
+        retry(&cluster, 0, "CONFIG SET requirepass secret");
+        json(&cluster, 0, &format!("backup {saved}"));
+        json(&cluster, 0, "cache delete jobs");
+        let output = cluster.run(&[0], &["restore", &saved, "--only", "jobs", "--cache-shards", "jobs=2"]);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{said}");
+        assert!(said.contains("more than its share") && said.contains("no Memcached port"), "{said}");
+    }
+
+    #[test]
     fn a_lost_shard_is_named_and_given_up() {
         let mut cluster = start(setup(3).at_highest_level(), "--shards 3 --proxy --replicas 1");
         fill(&cluster, 300, 1);

@@ -66,7 +66,37 @@ fn fill(task: &Task<'_>, saved: pb::CacheSettings, port: u32) -> Result<()> {
         None if settings.unwrap_or_default().complete => return task.restored_before(),
         None => {}
     }
-    set(true)
+    match set(true) {
+        Err(error) if error.says("Memcached port has no login") => {
+            let options = saved.options.map(|it| pb::CacheOptions { memcached_port: 0, ..it });
+            let settings = Some(pb::CacheSettings { port, complete: true, options, ..saved });
+            session.call(&pb::CacheSetRequest { id, settings })?;
+            session.warn(format_args!(
+                "the cache {} gets no Memcached port: with a password, that needs client certificates",
+                task.name
+            ));
+        }
+        completed => completed?,
+    }
+    cache.shards.iter().for_each(|shard| warn_if_overfull(task, shard));
+    Ok(())
+}
+
+/// The keys may be spread unevenly over another number of shards.
+fn warn_if_overfull(task: &Task<'_>, shard: &pb::CacheShard) {
+    let request = crate::request(shard.id, &["INFO", "memory"]);
+    let Ok(reply) = execute(task.session, shard.id, &request.requests) else { return };
+    let info = String::from_utf8_lossy(&reply);
+    let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok());
+    if let (Some(used), Some(limit)) = (field("used_memory:"), field("maxmemory:"))
+        && used > limit
+    {
+        task.session.warn(format_args!(
+            "the shard {} uses {used} bytes, more than its share of {limit}, so a write evicts keys or is \
+             refused: raise the cache's --memory first",
+            shard.name
+        ));
+    }
 }
 
 fn find_or_create(task: &Task<'_>, settings: Option<pb::CacheSettings>) -> Result<pb::Cache> {
