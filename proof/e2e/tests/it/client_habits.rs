@@ -142,13 +142,16 @@ fn watches_are_asked_for_on_standard_input() {
     assert_eq!(next(3), ["PUT", "a", "1"]);
     input.write_all(b"nonsense\nwatch a --rev=1\nwatch b --rev=3\n").expect("written");
     assert_eq!(next(3), ["PUT", "b", "2"]);
+    // The watches are independent, so the refusal of one may follow the events of the next.
+    let mut errors = std::io::BufRead::lines(std::io::BufReader::new(child.stderr.take().expect("a pipe")));
+    for expected in ["`nonsense`: write `watch KEY`", "required revision has been compacted"] {
+        let said = errors.next().expect("a line").expect("text");
+        assert!(said.contains(expected), "{said}");
+    }
     input.write_all(b"progress\n").expect("written");
     assert_eq!(next(2), ["progress notify: 3", "progress notify: 3"]);
     drop(input);
-    let output = child.wait_with_output().expect("it ends with its input");
-    let said = String::from_utf8(output.stderr).expect("text");
-    assert!(output.status.success() && said.contains("`nonsense`: write `watch KEY`"), "{said}");
-    assert!(said.contains("required revision has been compacted"), "{said}");
+    assert!(child.wait().expect("it ends with its input").success());
 }
 
 #[test]
