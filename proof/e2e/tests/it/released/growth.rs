@@ -54,7 +54,8 @@ fn grow(cluster: &mut Cluster, entrance: &AtomicUsize) {
     }
     cluster.retry(&[0], &["cache", "set", "jobs", "--memory=48MB", "--shards=3", "--proxy"], MOVE_TIMEOUT);
     let nodes = || rows(cluster, "node list", "nodes");
-    let has_share = |node: &Value| node["moving"] == 0 && node["leads"] != 0;
+    // A member's share is 30 replicas of volumes, and about seven of groups.
+    let has_share = |node: &Value| node["moving"] == 0 && matches!(node["replicas"].as_u64(), Some(33..=43));
     wait_until!(nodes().iter().all(has_share), MOVE_TIMEOUT, "{:?}", nodes());
 }
 
@@ -85,8 +86,7 @@ mod long {
             upgrade(&mut cluster, written, entrance);
             grow(&mut cluster, entrance);
         });
-        let voters =
-            || rows(&cluster, "node list", "nodes").iter().filter(|it| it["is_observer"] != true).count();
+        let voters = || rows(&cluster, "voters", "members").iter().filter(|it| it["role"] == "voter").count();
         wait_until!(voters() == 5, MOVE_TIMEOUT, "{} members vote", voters());
         cluster.kill(0);
         members[1..].iter().for_each(|member| entries.assert_served_by(member));
