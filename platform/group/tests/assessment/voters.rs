@@ -156,6 +156,19 @@ fn the_voters_follow_the_size_of_an_upgraded_cluster() {
 }
 
 #[test]
+fn the_only_observer_returns_as_an_observer_after_the_loss_of_its_disk() {
+    let mut world = World::of("abcd");
+    world.change(MemberChange::Policy(VoterPolicy::Five));
+    world.join(7);
+    world.join(8);
+    assert_eq!(world.run(2), [1, 2, 3, 4, 7]);
+    world.change(MemberChange::Replace { old: 8, new: 5 });
+    world.change(MemberChange::Promote { id: 5, strict: false });
+    assert_eq!(world.voters(), [1, 2, 3, 4, 7]);
+    assert_eq!(world.run(2), [1, 2, 3, 4, 7]);
+}
+
+#[test]
 fn a_cluster_that_was_large_before_changes_only_on_request() {
     let mut world = World { is_founder: false, ..World::of("abcabcab") };
     world.join(9);

@@ -94,9 +94,12 @@ impl Members {
         }
     }
 
-    /// Gives a new full member its role.
+    /// Gives a new full member its role. Under the automatic policy, the leader chooses the first observers,
+    /// because the table does not show whether the cluster has a write quorum.
     pub(super) fn admit(&mut self, id: u64) {
-        if self.has_observers() {
+        let is_extra =
+            self.voting.policy == VoterPolicy::Five && self.quorum_voters().count() > Voting::VOTERS;
+        if is_extra || self.has_observers() {
             self.voting.observers.insert(id);
         }
     }

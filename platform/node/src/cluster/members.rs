@@ -118,11 +118,13 @@ impl Cluster {
         for member in table.iter().filter(|member| member.is_learner && member.is_returning) {
             let id = member.id;
             let name = table.name_of(id);
-            let role = if table.has_observers() { "is an observer" } else { "votes" };
             let ready = self.in_sync_here(id) == PeerResponse::InSync { ready: true };
             if ready && self.node.peers.is_responsive(NodeId(id)) {
                 match self.promote(id).await {
-                    Ok(()) => self.node.events.note("member promoted", &format!("{name} ({id:x}) {role}")),
+                    Ok(()) => {
+                        let role = if self.members().is_observer(id) { "is an observer" } else { "votes" };
+                        self.node.events.note("member promoted", &format!("{name} ({id:x}) {role}"));
+                    }
                     Err(error) => report_failure(format_args!("member {name} is not promoted yet: {error}")),
                 }
             }
