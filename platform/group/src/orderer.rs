@@ -30,7 +30,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_protocol::{Consensus, DropReason, Effect, Event, Index, NodeId, ReadId, Role, Seq, Status};
 
-pub use contract::{Input, Limits, Output};
+pub use contract::{Input, Limits, Output, WAKE_INDEX};
 pub use quiescence::Resting;
 use quiescence::{Quiescence, may_follow, may_rest};
 use reads::Reads;
@@ -215,7 +215,7 @@ impl<C: Consensus> Orderer<C> {
                 self.reconciler.set_target(target, at);
                 self.reconcile_at = self.now;
             }
-            Input::Rest { last: observer::WAKE, .. } => self.quiescence.wake(),
+            Input::Rest { last: WAKE_INDEX, .. } => self.quiescence.wake(),
             Input::Rest { leader, round, last } if round == self.round => {
                 match !self.is_busy() && may_follow(&self.core.status(), leader, last) {
                     true => self.quiescence.rest(),

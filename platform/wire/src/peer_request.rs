@@ -46,6 +46,7 @@ pub enum PeerRequest {
         leader: u64,
         round: u64,
         /// The index of the leader's last entry. A leader quiesces only once that entry is committed.
+        /// With 0, the orderer's `WAKE_INDEX`, the sender is an observer that asks the receiver to wake.
         last: u64,
     },
     /// A message between leaders about transactions across keyspaces.

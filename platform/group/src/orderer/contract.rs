@@ -74,6 +74,7 @@ pub enum Input<M> {
     /// target was determined.
     Target { target: Target, at: Index },
     /// The leader of `round` announces that the group quiesces. `last` is the last index of the leader's log.
+    /// If it is [`WAKE_INDEX`], the sender is an observer that asks this replica to wake, in any round.
     Rest { leader: NodeId, round: u64, last: Index },
     /// The state machine starts or stops needing ticks. The group does not quiesce while it needs them.
     MachineActive(bool),
@@ -104,7 +105,10 @@ pub enum Output<M> {
     Apply(Vec<Entry>),
     /// These reads may be served once the state machine has applied up to `index`.
     ReadsConfirmed { ids: Vec<ReadId>, index: Index },
-    /// Tell follower `to` that the group quiesces, by delivering an [`Input::Rest`] to it. With the index 0,
-    /// an observer asks `to` to wake instead.
+    /// Tell follower `to` that the group quiesces, by delivering an [`Input::Rest`] to it. With
+    /// [`WAKE_INDEX`], an observer asks `to` to wake instead.
     Rest { to: NodeId, round: u64, last: Index },
 }
+
+/// In a notice of quiescence, this index asks the receiver to wake. No leader quiesces with an empty log.
+pub const WAKE_INDEX: Index = Index(0);

@@ -4,12 +4,9 @@
 //! campaigns. It would forget its leader, and fail all requests until something else woke the group. So it
 //! asks the voters to wake, before its election timeout expires and then at intervals.
 
-use quorate_protocol::{Consensus, Index};
+use quorate_protocol::Consensus;
 
-use super::{Orderer, Output, Outputs};
-
-/// In a notice of quiescence, this index asks the receiver to wake. No leader quiesces with an empty log.
-pub const WAKE: Index = Index(0);
+use super::{Orderer, Output, Outputs, WAKE_INDEX};
 
 impl<C: Consensus> Orderer<C> {
     /// Call this at each tick while the replica is awake.
@@ -25,7 +22,7 @@ impl<C: Consensus> Orderer<C> {
         let status = self.core.status();
         if status.membership.learners().contains(&status.id) {
             let voters = status.membership.other_voters(status.id).into_iter();
-            out.extend(voters.map(|to| Output::Rest { to, round: self.round, last: WAKE }));
+            out.extend(voters.map(|to| Output::Rest { to, round: self.round, last: WAKE_INDEX }));
         }
     }
 }
