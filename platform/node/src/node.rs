@@ -13,6 +13,7 @@ pub mod events;
 pub mod groups;
 pub mod identity;
 
+pub mod founder;
 pub mod level;
 pub mod log;
 pub mod log_input;

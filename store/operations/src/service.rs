@@ -56,12 +56,7 @@ impl ServiceBuilder for Builder {
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
         self.issuer.iter().for_each(|issuer| issuer.renew(cluster.member()));
-        Arc::new(Operations {
-            cluster: Arc::clone(cluster),
-            registry: self.registry,
-            issuer: self.issuer,
-            is_founder: voters::is_founder(cluster),
-        })
+        Arc::new(Operations { cluster: Arc::clone(cluster), registry: self.registry, issuer: self.issuer })
     }
 }
 
@@ -69,7 +64,6 @@ pub struct Operations {
     cluster: Arc<Cluster>,
     registry: &'static Registry,
     pub issuer: Option<Arc<Issuer>>,
-    is_founder: bool,
 }
 
 type Duty = for<'a> fn(&'a Arc<Cluster>, &'static Registry) -> Task<'a, Result<(), Status>>;
@@ -114,7 +108,7 @@ impl Service for Operations {
             ("events", Box::pin(events::replicate(Arc::clone(&self.cluster)))),
         );
         node.spawn_when_ready(&node.runtime, ("observation", Box::pin(Arc::clone(&self).observe())));
-        let selection = voters::select(Arc::clone(&self.cluster), self.is_founder);
+        let selection = voters::select(Arc::clone(&self.cluster));
         node.spawn_when_ready(&node.runtime, ("voters", Box::pin(selection)));
         for (name, duty) in DUTIES {
             node.spawn_when_ready(&node.runtime, (name, Box::pin(Arc::clone(&self).repeat(name, duty))));

@@ -10,25 +10,18 @@ use quorate_api::proto::quorate as pb;
 use quorate_group::FIRST_GROUP;
 use quorate_group::cluster::voters::{Check, Selector, advice, wanted};
 use quorate_kv::{Command, Member, MemberChange, Members, VoterPolicy, levels};
-use quorate_node::Cluster;
 use quorate_node::metrics::family::{Family, Value, one};
 use quorate_node::workers::report_failure;
-use quorate_protocol::{Index, Levels, NodeId};
+use quorate_node::{Cluster, founder};
+use quorate_protocol::{Index, NodeId};
 use tonic::{Request, Response, Status, async_trait};
 
 /// A voter is replaced after this many election timeouts, which is a minute by default.
 const REPLACEMENT_TIMEOUTS: u64 = 60;
 
-/// Returns true if this member, which is starting, is one of the first members of a new cluster.
-pub fn is_founder(cluster: &Cluster) -> bool {
-    let members = cluster.members();
-    cluster.node.level.get() <= Levels::UNSAID.max
-        && !members.is_empty()
-        && !members.iter().any(Member::is_started)
-}
-
 /// Chooses the voters whenever this member leads the first group.
-pub async fn select(cluster: Arc<Cluster>, is_founder: bool) {
+pub async fn select(cluster: Arc<Cluster>) {
+    let is_founder = founder::is_recorded(&cluster.node.config.data_dir);
     let election_ms = cluster.node.config.election_timeout_ms;
     let mut selector = Selector::default();
     loop {

@@ -44,8 +44,9 @@ pub struct Check<'a> {
     pub members: &'a Members,
     pub directory: &'a Directory,
     pub write_quorum: u32,
-    /// True if the leader has founded the cluster since it started. Every cluster begins at the lowest level,
-    /// so nothing else distinguishes a new one from one that was [upgraded](VoterPolicy::Inherited).
+    /// True if the leader has founded the cluster with a release that knows observers. Every cluster begins
+    /// at the lowest level, so its state does not tell a new one from one that was
+    /// [upgraded](VoterPolicy::Inherited).
     pub is_founder: bool,
     pub committed: Index,
     /// Returns the match index of a peer, or `None` unless the peer answers and takes part in the group.

@@ -141,6 +141,19 @@ mod long {
     }
 
     #[test]
+    fn founders_that_restart_before_all_have_started_choose_five_voters() {
+        let mut cluster = Cluster::prepare(setup(8));
+        // The level cannot rise without the last member.
+        (0..7).for_each(|at| cluster.launch(at));
+        (0..7).for_each(|at| cluster.await_ready(at));
+        (0..7).for_each(|at| cluster.stop(at));
+        (0..7).for_each(|at| cluster.launch(at));
+        (0..7).for_each(|at| cluster.await_ready(at));
+        cluster.restart(7);
+        await_voters(&cluster, 0, 5);
+    }
+
+    #[test]
     fn a_large_cluster_keeps_its_voters_through_an_upgrade() {
         let Some(release) = releases().into_iter().next() else { return };
         let directory = tempfile::tempdir().expect("a directory");

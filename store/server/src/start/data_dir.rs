@@ -5,6 +5,7 @@
 //! | `wal/` | the log of all groups, or a symbolic link to `--wal-dir` |
 //! | `state/` | the state of the first group |
 //! | `state-<id>/` | the state of any other group |
+//! | `founder` | exists if the member has founded a cluster that is large enough for observers |
 //! | `removed` | exists once the member knows that it has been removed from the cluster |
 //! | `files-label`, `files-label-ID` | copies of the labels that identify the member's folders of blocks |
 //!
@@ -38,7 +39,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_group::{applied_id, membership};
-use quorate_kv::{GroupKind, Member, Meta, State, Storage};
+use quorate_kv::{GroupKind, Member, Meta, State, Storage, Voting, levels};
 use quorate_protocol::{LogId, Membership, NodeId, Recovered};
 use quorate_snapshot::Revisions;
 use quorate_storage::{StorageError, Store};
@@ -51,6 +52,7 @@ use super::{leftovers, moved, private};
 use quorate_config::Config;
 use quorate_node::NodeContext;
 use quorate_node::disk_limits::MAX_PINNED_SEGMENTS;
+use quorate_node::founder;
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::identity::{Identity, InitialCluster, InitialMember};
 use quorate_node::peers::registry::PeerAddresses;
@@ -230,6 +232,8 @@ impl DataDir<'_> {
         let founding = Meta::founding(initial.members.iter().map(member), voters.to_bytes());
         let files = files(self.config, FIRST_GROUP);
         leftovers::clear(self.config)?;
+        let is_large = initial.members.len() > Voting::MAX_ALL_VOTING;
+        self.set_founder(is_large && self.config.max_level >= levels::OBSERVERS)?;
         let mut store = Store::open(&files.directory, &files.options)?;
         let restored = match snapshot {
             Some(Snapshot { path, skip_hash_check, revisions }) => {
@@ -251,9 +255,16 @@ impl DataDir<'_> {
     /// Creates the data directory of a joining member. Its state is empty until a leader sends a snapshot.
     fn join(self, identity: Identity, roster: &Roster) -> Result<Opened, StartError> {
         leftovers::clear(self.config)?;
+        self.set_founder(false)?;
         let state = self.load(FIRST_GROUP)?;
         let opened = self.open_new(identity, state, roster_addresses(roster))?;
         Ok(Opened { roster: Some(roster.clone()), ..opened })
+    }
+
+    fn set_founder(&self, is_founder: bool) -> Result<(), StartError> {
+        let directory = &self.config.data_dir;
+        let result = if is_founder { founder::record(directory) } else { founder::forget(directory) };
+        result.map_err(io(format!("cannot write to the data directory {}", directory.display())))
     }
 
     /// Opens a log that holds nothing yet.
