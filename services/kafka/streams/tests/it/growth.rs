@@ -45,6 +45,16 @@ fn each_running_member_gets_a_shard_up_to_a_limit() {
 }
 
 #[test]
+fn the_first_topic_of_a_large_cluster_uses_added_shards() {
+    let mut runner = Runner::new(1, None);
+    runner.cluster.world().level = 7;
+    let streams = runner.cluster.member(1);
+    // A thirteenth shard in the directory has the effect of a thirteenth member.
+    runner.run(streams.volumes().create_groups(GroupKind::Shard, vec!["12".into()])).unwrap();
+    assert_eq!(runner.create("first", 1, &[]).shards, 13);
+}
+
+#[test]
 fn only_new_topics_use_added_shards() {
     let (mut runner, streams) = start();
     runner.run(streams.set_limits(vec![(Limit::Producers, 5)])).unwrap();
