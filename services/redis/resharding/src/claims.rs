@@ -9,6 +9,9 @@ use quorate_commands::shard_steps::ShardStatus;
 use quorate_kv::{MigrationStep, ShardMap, SlotRange};
 use quorate_table::{Ownership, SLOT_COUNT, SlotSet};
 
+// Neither the directory nor the table depends on the other, so each defines the number.
+const _: () = assert!(SLOT_COUNT == quorate_kv::SLOT_COUNT);
+
 /// Returns the version of a map while the migration of this generation is undecided. The next version is
 /// that of the map afterwards. A shard that was never assigned its slots has the version 0.
 pub(crate) fn migrating_version(generation: u64) -> u64 {

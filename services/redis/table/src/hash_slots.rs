@@ -41,6 +41,10 @@ impl SlotSet {
         SlotSet { bounds: if *range.start() < end { [*range.start(), end].into() } else { Vec::new() } }
     }
 
+    pub fn from_fn(is_chosen: &dyn Fn(u16) -> bool) -> SlotSet {
+        SlotSet::choose(&mut (0..SLOT_COUNT), is_chosen)
+    }
+
     /// Returns the slots that are chosen. The choice may change only at these ascending slots.
     pub(crate) fn choose(slots: &mut dyn Iterator<Item = u16>, is_chosen: &dyn Fn(u16) -> bool) -> SlotSet {
         let mut bounds = Vec::new();

@@ -1,7 +1,6 @@
 //! The fuzz target for the topology of a source, and for the saved form of a sharded cache.
 
-use crate::backup::archive::{MAGIC, for_each_section};
-use crate::slots::BITMAP_BYTES;
+use crate::backup::archive::{BITMAP_BYTES, MAGIC, for_each_section};
 use crate::topology::Topology;
 
 pub fn run(data: &[u8]) {

@@ -19,5 +19,6 @@ mod topology;
 
 pub use follow::follow;
 pub use load::Load;
-pub use slots::{Layout, Slots};
+pub use quorate_table::SlotSet;
+pub use slots::{Layout, slot_set};
 pub use source::Source;

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::join_all;
 use quorate_api::proto::quorate as pb;
 use quorate_client::Client;
-use quorate_table::{DATABASES, key_slot};
+use quorate_table::{DATABASES, SlotSet, key_slot};
 use tokio::sync::Mutex;
 
 use crate::import::{Import, name};
 use crate::replies::{Result, failure, quoted};
-use crate::slots::{Layout, Slots};
+use crate::slots::Layout;
 
 struct Shared {
     client: Client,
@@ -31,7 +31,7 @@ pub(crate) struct Target {
     /// The database of the commands that follow.
     pub db: u64,
     /// The slots of the source's primary, if there are several.
-    pub scope: Option<Slots>,
+    pub scope: Option<SlotSet>,
     /// Precedes the lines of progress.
     pub label: String,
 }

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 
 use quorate_api::proto::quorate as pb;
+use quorate_table::SlotSet;
 
 use crate::replies::{Result, failure, quoted, text};
-use crate::slots::Slots;
+use crate::slots::slot_set;
 use crate::source::Link;
 
 pub(crate) struct Primary {
     /// The host and the port; `None` for the node that has answered.
     pub address: Option<(String, u16)>,
-    pub slots: Slots,
+    pub slots: SlotSet,
 }
 
 /// The nodes that have slots, by their ids.
@@ -21,7 +22,7 @@ impl Topology {
     /// Fails unless every slot has exactly one primary, and none is being migrated.
     pub fn parse(nodes: &str) -> Result<Topology> {
         let mut primaries = BTreeMap::new();
-        let mut missing = Slots::all();
+        let mut missing = SlotSet::all();
         for line in nodes.lines() {
             let malformed =
                 || failure(format!("the source's CLUSTER NODES is malformed: {}", quoted(line.as_bytes())));
@@ -33,7 +34,7 @@ impl Topology {
                 return Err(failure("the source is migrating slots: wait until its resharding has ended"));
             }
             let ranges: Option<Vec<_>> = ranges.iter().map(|range| parse_range(range)).collect();
-            let slots = Slots::of(&ranges.ok_or_else(malformed)?);
+            let slots = slot_set(&ranges.ok_or_else(malformed)?);
             if slots.is_empty() {
                 continue;
             }
@@ -41,13 +42,13 @@ impl Topology {
                 true => None,
                 false => Some(parse_address(address).ok_or_else(malformed)?),
             };
-            if !missing.remove(&slots)
-                || primaries.insert(id.to_owned(), Primary { address, slots }).is_some()
-            {
+            let is_taken = !slots.is_subset(&missing);
+            missing = missing.difference(&slots);
+            if is_taken || primaries.insert(id.to_owned(), Primary { address, slots }).is_some() {
                 return Err(malformed());
             }
         }
-        match missing.iter().count() {
+        match missing.count() {
             0 => Ok(Topology(primaries)),
             count => Err(failure(format!(
                 "the source is in cluster mode, but {count} of its slots have no primary"

@@ -9,8 +9,8 @@ use quorate_api::proto::quorate as pb;
 use quorate_backup::Result;
 use quorate_backup::session::Session;
 use quorate_client::{ClientError, Connection};
-use quorate_transfer::Slots;
 use quorate_transfer::backup::{Sink, archive, await_commit};
+use quorate_transfer::{SlotSet, slot_set};
 use tonic::Status;
 
 pub(super) fn find_cache(session: &Session, name: &str) -> Result<Option<pb::Cache>> {
@@ -44,7 +44,7 @@ pub(super) fn fetch(session: &Session, connection: &Connection, cache: &pb::Cach
         return fetch_journal(session, connection, cache.id, false, sink);
     }
     sink(archive::MAGIC)?;
-    let mut missing = Slots::all();
+    let mut missing = SlotSet::all();
     while !missing.is_empty() {
         let before = refresh(session, cache)?;
         let id = next_shard(&before, &missing).ok_or_else(|| quorate_cli::incomplete("map of slots"))?;
@@ -63,9 +63,9 @@ pub(super) fn fetch(session: &Session, connection: &Connection, cache: &pb::Cach
             }
             kept = None;
         }
-        let slots = kept.map_or_else(Slots::none, |kept| kept.intersection(&missing));
+        let slots = kept.map_or_else(SlotSet::default, |kept| kept.intersection(&missing));
         archive::end_section(&slots, sink)?;
-        missing.remove(&slots);
+        missing = missing.difference(&slots);
     }
     Ok(())
 }
@@ -76,25 +76,29 @@ fn wanted(cache: &pb::Cache) -> usize {
 
 /// Begins with the first shard. Then those that give slots away precede those that receive them, so that few
 /// are fetched twice.
-fn next_shard(cache: &pb::Cache, missing: &Slots) -> Option<u32> {
-    if *missing == Slots::all() {
+fn next_shard(cache: &pb::Cache, missing: &SlotSet) -> Option<u32> {
+    if *missing == SlotSet::all() {
         return Some(cache.id);
     }
     let (kept, surplus) = cache.shards.split_at_checked(wanted(cache))?;
     surplus
         .iter()
         .chain(kept)
-        .find(|it| !Slots::of(&it.slots).intersection(missing).is_empty())
+        .find(|it| !slot_set(&it.slots).intersection(missing).is_empty())
         .map(|it| it.id)
 }
 
 /// Returns the slots that a shard has had all the time between two listings.
-fn kept_slots(before: &pb::Cache, after: &pb::Cache, id: u32) -> Slots {
+fn kept_slots(before: &pb::Cache, after: &pb::Cache, id: u32) -> SlotSet {
     let slots = |cache: &pb::Cache| {
-        cache.shards.iter().find(|it| it.id == id).map_or_else(Slots::none, |it| Slots::of(&it.slots))
+        cache.shards.iter().find(|it| it.id == id).map_or_else(SlotSet::default, |it| slot_set(&it.slots))
     };
     // If a resharding was reversed, a slot may have left and returned.
-    if wanted(before) == wanted(after) { slots(before).intersection(&slots(after)) } else { Slots::none() }
+    if wanted(before) == wanted(after) {
+        slots(before).intersection(&slots(after))
+    } else {
+        SlotSet::default()
+    }
 }
 
 fn fetch_journal(session: &Session, connection: &Connection, id: u32, shard: bool, sink: Sink) -> Result<()> {
@@ -136,7 +140,7 @@ mod tests {
         let write = |sink: Sink| {
             sink(archive::MAGIC)?;
             archive::write_journal(b"\x09", sink)?;
-            archive::end_section(&Slots::none(), sink)
+            archive::end_section(&SlotSet::default(), sink)
         };
         let error = archive::for_each_section(&write, &mut |_, _| Ok(())).expect_err("incomplete");
         assert!(error.to_string().contains("slots are missing"), "{error}");
@@ -146,11 +150,11 @@ mod tests {
 
     #[test]
     fn slots_that_move_during_a_checkpoint_are_fetched_from_their_new_shard() {
-        let mut missing = Slots::all();
+        let mut missing = SlotSet::all();
         for (id, before, after) in [(2, 100, 200), (3, 200, 300), (2, 300, 400)] {
             assert_eq!(next_shard(&cache(1, before), &missing), Some(id));
-            missing.remove(&kept_slots(&cache(1, before), &cache(1, after), id));
-            assert!(id == 2 || missing == Slots::of(&slots(100, 299)));
+            missing = missing.difference(&kept_slots(&cache(1, before), &cache(1, after), id));
+            assert!(id == 2 || missing == slot_set(&slots(100, 299)));
         }
         assert!(missing.is_empty());
         assert!(kept_slots(&cache(1, 100), &cache(2, 100), 3).is_empty());

@@ -6,18 +6,18 @@
 //! slots is that of the first shard, and so has the users, settings and functions.
 
 use quorate_cache::Loader;
-use quorate_table::{Malformed, Table};
+use quorate_table::{Malformed, SLOT_COUNT, SlotSet, Table};
 
 use super::{Result, Sink, unreadable};
-use crate::slots::{BITMAP_BYTES, Slots};
 
 /// To release 0.4 this is a journal's entry of an unknown kind, so it refuses the file.
 pub const MAGIC: &[u8] = b"\x0e\0\0\0\xffsharded cache";
 
 const CHUNK_BYTES: usize = 1 << 20;
+pub(crate) const BITMAP_BYTES: usize = SLOT_COUNT as usize / 8;
 
 /// Takes a table, of which only the keys in the given slots count.
-pub type Visit<'a> = &'a mut dyn FnMut(&Table, &Slots) -> Result<()>;
+pub type Visit<'a> = &'a mut dyn FnMut(&Table, &SlotSet) -> Result<()>;
 
 pub fn write_journal(bytes: &[u8], sink: Sink) -> Result<()> {
     for chunk in bytes.chunks(CHUNK_BYTES) {
@@ -27,16 +27,18 @@ pub fn write_journal(bytes: &[u8], sink: Sink) -> Result<()> {
     Ok(())
 }
 
-pub fn end_section(slots: &Slots, sink: Sink) -> Result<()> {
+pub fn end_section(slots: &SlotSet, sink: Sink) -> Result<()> {
+    let mut bitmap = [0_u8; BITMAP_BYTES];
+    slots.ranges().flatten().for_each(|slot| bitmap[usize::from(slot) / 8] |= 1 << (slot % 8));
     sink(&[0; 4])?;
-    sink(&slots.0[..])
+    sink(&bitmap)
 }
 
 /// Loads the sections of a saved cache one at a time. The journal of a plain cache counts as one section.
 /// `read` must pass the saved bytes to the sink that it is given.
 pub fn for_each_section(read: &dyn Fn(Sink) -> Result<()>, visit: Visit) -> Result<()> {
     let mut reader =
-        Reader { input: Vec::new(), is_sharded: None, loader: Loader::default(), missing: Slots::all() };
+        Reader { input: Vec::new(), is_sharded: None, loader: Loader::default(), missing: SlotSet::all() };
     read(&mut |bytes| reader.push(bytes, visit))?;
     match reader.is_sharded {
         Some(false) => visit(&reader.loader.finish().map_err(unreadable)?, &reader.missing),
@@ -50,7 +52,7 @@ struct Reader {
     /// `None` until enough has been read.
     is_sharded: Option<bool>,
     loader: Loader,
-    missing: Slots,
+    missing: SlotSet,
 }
 
 impl Reader {
@@ -94,11 +96,12 @@ impl Reader {
 
     fn finish_section<'a>(&mut self, input: &'a [u8], visit: Visit) -> Result<Option<&'a [u8]>> {
         let Some((bitmap, rest)) = input.split_first_chunk::<BITMAP_BYTES>() else { return Ok(None) };
-        let slots = Slots(Box::new(*bitmap));
+        let slots = SlotSet::from_fn(&|slot| bitmap[usize::from(slot) / 8] & (1 << (slot % 8)) != 0);
         let loader = std::mem::take(&mut self.loader);
-        if !self.missing.remove(&slots) {
+        if !slots.is_subset(&self.missing) {
             return Err(unreadable(Malformed("a slot was saved twice")));
         }
+        self.missing = self.missing.difference(&slots);
         if !slots.is_empty() {
             let table = loader.finish().map_err(unreadable)?;
             warn_of_foreign_slots(&table, &slots);
@@ -108,11 +111,14 @@ impl Reader {
     }
 }
 
+/// Returns the slots of which a shard has all keys.
+fn held_slots(table: &Table) -> Option<SlotSet> {
+    table.ownership().map(|own| own.served.union(&own.frozen))
+}
+
 /// The directory can disagree with the shards just after a recovery. The other slots are still worth having.
-fn warn_of_foreign_slots(table: &Table, slots: &Slots) {
-    let Some(own) = table.ownership() else { return };
-    let foreign =
-        slots.iter().filter(|slot| !own.served.contains(*slot) && !own.frozen.contains(*slot)).count();
+fn warn_of_foreign_slots(table: &Table, slots: &SlotSet) {
+    let foreign = held_slots(table).map_or(0, |held| slots.difference(&held).count());
     if foreign > 0 {
         eprintln!("quorate: the keys of {foreign} slots may be missing: the saved shard did not serve them");
     }

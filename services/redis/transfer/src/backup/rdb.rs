@@ -3,11 +3,10 @@
 use quorate_client::ClientError;
 use quorate_rdb::{Dialect, Error as RdbError, Writer};
 use quorate_resp::Frame;
-use quorate_table::{DATABASES, Db, SYSTEM, Table, Value};
+use quorate_table::{DATABASES, Db, SYSTEM, SlotSet, Table, Value};
 
 use super::{Execute, Result, Sink, call, unexpected};
 use crate::replies::{failure, text};
-use crate::slots::Slots;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -34,7 +33,7 @@ pub fn write_rdb_in(dialect: Dialect, table: &Table, volatile: Option<Execute>, 
     file.add_functions(table);
     match volatile {
         Some(execute) => file.add_scanned(execute, false)?,
-        None => file.add_keys(table, &Slots::all())?,
+        None => file.add_keys(table, &SlotSet::all())?,
     }
     file.finish()
 }
@@ -66,7 +65,7 @@ impl<'a> RdbFile<'a> {
         }
     }
 
-    pub fn add_keys(&mut self, table: &Table, slots: &Slots) -> Result<()> {
+    pub fn add_keys(&mut self, table: &Table, slots: &SlotSet) -> Result<()> {
         if !self.takes_expiring_fields && has_expiring_hashes(table) {
             return Err(failure(FIRST_EXPIRING_FIELD));
         }
