@@ -14,7 +14,7 @@ use quorate_table::{Malformed, Table};
 use crate::replies::{Info, failure, text};
 pub use quorate_rdb::Dialect;
 pub use rdb::{RdbFile, has_expiring_fields, write_rdb, write_rdb_in};
-pub use restore::{CacheRestore, Restore, seal_if_unused};
+pub use restore::{CacheRestore, Restore, needs_login, seal_if_unused};
 
 type Result<T> = std::result::Result<T, ClientError>;
 

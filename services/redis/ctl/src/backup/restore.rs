@@ -8,7 +8,7 @@ use quorate_backup::{Result, Task, sealed};
 use quorate_cli::incomplete;
 use quorate_client::ClientError;
 use quorate_transfer::Layout;
-use quorate_transfer::backup::{CacheRestore, Execute, seal_if_unused};
+use quorate_transfer::backup::{CacheRestore, Execute, needs_login, seal_if_unused};
 
 use super::fetch::{execute, find_cache};
 
@@ -52,34 +52,40 @@ fn delete_if_unused(task: &Task<'_>) -> Result<Option<u32>> {
 
 fn fill(task: &Task<'_>, saved: pb::CacheSettings, port: u32) -> Result<()> {
     let session = task.session;
-    let wanted = |complete| Some(pb::CacheSettings { port, complete, ..saved });
-    let cache @ pb::Cache { id, settings, .. } = find_or_create(task, wanted(false))?;
-    let set = |complete| session.call(&pb::CacheSetRequest { id, settings: wanted(complete) }).map(drop);
+    let begun = Some(pb::CacheSettings { port, complete: false, ..saved });
+    let cache @ pb::Cache { id, settings, .. } = find_or_create(task, begun)?;
     let layout = Layout::of(&cache);
     let closures = Vec::from_iter(layout.groups.iter().map(|&id| move |it: &[u8]| execute(session, id, it)));
     let executors = Vec::from_iter(closures.iter().map(|closure| closure as Execute));
     match CacheRestore::begin(&layout, &executors, &task.entry.sha256)? {
         Some(restore) => {
-            set(false)?;
+            session.call(&pb::CacheSetRequest { id, settings: begun })?;
             restore.send(&|sink| sealed::for_each_part(&task.file, sink))?;
         }
         None if settings.unwrap_or_default().complete => return task.restored_before(),
         None => {}
     }
-    match set(true) {
-        Err(error) if error.says("Memcached port has no login") => {
-            let options = saved.options.map(|it| pb::CacheOptions { memcached_port: 0, ..it });
-            let settings = Some(pb::CacheSettings { port, complete: true, options, ..saved });
-            session.call(&pb::CacheSetRequest { id, settings })?;
-            session.warn(format_args!(
-                "the cache {} gets no Memcached port: with a password, that needs client certificates",
-                task.name
-            ));
-        }
-        completed => completed?,
-    }
+    complete(task, id, pb::CacheSettings { port, ..saved })?;
     cache.shards.iter().for_each(|shard| warn_if_overfull(task, shard));
     Ok(())
+}
+
+/// Lets clients in. Leaves out a Memcached port that would admit nobody, since the cluster refuses it.
+fn complete(task: &Task<'_>, id: u32, mut settings: pb::CacheSettings) -> Result<()> {
+    let session = task.session;
+    if let Some(options) = &mut settings.options
+        && options.memcached_port != 0
+        && !session.call(&pb::CacheListRequest::default())?.has_client_certificates
+        && needs_login(&|requests| execute(session, id, requests))?
+    {
+        options.memcached_port = 0;
+        session.warn(format_args!(
+            "the cache {} gets no Memcached port: with a password, that needs client certificates",
+            task.name
+        ));
+    }
+    settings.complete = true;
+    session.call(&pb::CacheSetRequest { id, settings: Some(settings) }).map(drop)
 }
 
 /// The keys may be spread unevenly over another number of shards.

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use quorate_api::proto::quorate as pb;
-use quorate_backup::session::Session;
+use quorate_backup::session::{Session, has_code};
 use quorate_backup::{Location, Result, Run, create_private, failed, sealed, sync_dir};
 use quorate_cli::{Context, counted};
 use quorate_client::{ClientError, Connection};
@@ -13,6 +13,7 @@ use quorate_transfer::backup::{
     Baseline, Dialect, Execute, RdbFile, archive, has_expiring_fields, load_journal, write_rdb_in,
 };
 use serde_json::json;
+use tonic::Code;
 
 use super::fetch::{execute, fetch, find_cache, refresh};
 
@@ -102,7 +103,7 @@ fn write_shards(
     for shard in cache.shards.iter().filter(|shard| !shard.slots.is_empty()) {
         match has_expiring_fields(&|requests| execute(session, shard.id, requests)) {
             // A resharding has just removed the shard.
-            Err(error) if error.says("cache not found") => {}
+            Err(error) if has_code(&error, Code::NotFound) => {}
             answer => is_expiring |= answer?,
         }
     }

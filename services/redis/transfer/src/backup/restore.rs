@@ -9,7 +9,7 @@ use quorate_resp::Frame;
 use quorate_table::{BatchWriter, DATABASES, Db, Edit, Entry, Mutation, SYSTEM, Table, Value};
 
 use super::archive::for_each_section;
-use super::{Execute, Result, Sink, call};
+use super::{Execute, Result, Sink, call, unexpected};
 use crate::replies::{NOT_READY, failure, text};
 use crate::slots::Layout;
 
@@ -21,11 +21,21 @@ const PIECE_BYTES: usize = 256 << 10;
 const READY_TIMEOUT: Duration = Duration::from_secs(45);
 const READY_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Returns true if a line of `ACL LIST` describes a user who needs no password.
+fn is_open(user: &Frame) -> bool {
+    ["on", "nopass"].iter().all(|rule| text(user).split(' ').any(|it| it == *rule))
+}
+
+/// Returns true if a cache refuses clients that have not logged in.
+pub fn needs_login(execute: Execute) -> Result<bool> {
+    let replies = call(execute, &[&[b"ACL", b"LIST"]])?;
+    let [Frame::Array(users)] = &replies[..] else { return Err(unexpected()) };
+    Ok(!users.iter().any(|user| text(user).starts_with("user default ") && is_open(user)))
+}
+
 /// Returns true if a cache has no keys, functions, password or users. It then refuses its clients' writes, so
 /// that it can be deleted without losing one.
 pub fn seal_if_unused(execute: Execute) -> Result<bool> {
-    let is_open =
-        |user: &Frame| ["on", "nopass"].iter().all(|rule| text(user).split(' ').any(|it| it == *rule));
     let replies = call(execute, &[&[b"ACL", b"LIST"]])?;
     if !matches!(&replies[..], [Frame::Array(users)] if users.len() == 1 && is_open(&users[0])) {
         return Ok(false);
