@@ -2,14 +2,16 @@
 //!
 //! A shard has all keys of a slot from before the directory routes the slot to it until after the directory
 //! routes it elsewhere. So a journal counts for the slots that its shard had both before and after its
-//! checkpoint was taken. Slots that moved in between are fetched from their new shard.
+//! checkpoint was taken. Slots that moved in between are fetched from their new shard. A slot can also
+//! leave and return in between, if a resharding is reversed. Only the journal itself shows that.
 
 use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
 use quorate_backup::Result;
 use quorate_backup::session::Session;
 use quorate_client::{ClientError, Connection};
-use quorate_transfer::backup::{Sink, archive, await_commit};
+use quorate_transfer::backup::archive::{self, SlotScanner};
+use quorate_transfer::backup::{Sink, await_commit};
 use quorate_transfer::{SlotSet, slot_set};
 use tonic::Status;
 
@@ -48,22 +50,13 @@ pub(super) fn fetch(session: &Session, connection: &Connection, cache: &pb::Cach
     while !missing.is_empty() {
         let before = refresh(session, cache)?;
         let id = next_shard(&before, &missing).ok_or_else(|| quorate_cli::incomplete("map of slots"))?;
-        let mut kept = None;
-        let fetched = fetch_journal(session, connection, id, true, &mut |part| {
-            if kept.is_none() {
-                kept = Some(kept_slots(&before, &refresh(session, cache)?, id));
-            }
-            archive::write_journal(part, sink)
-        });
-        if let Err(error) = fetched {
+        let read = |sink: Sink| fetch_journal(session, connection, id, true, sink);
+        let is_removed = || refresh(session, cache).map(|now| now.shards.iter().all(|shard| shard.id != id));
+        let slots = match copy_shard(id, &before, &|| refresh(session, cache), &read, sink) {
             // The end of a resharding removes shards, whose keys are elsewhere by then.
-            let is_remote = matches!(error, ClientError::Refused { .. });
-            if !is_remote || refresh(session, cache)?.shards.iter().any(|shard| shard.id == id) {
-                return Err(error);
-            }
-            kept = None;
-        }
-        let slots = kept.map_or_else(SlotSet::default, |kept| kept.intersection(&missing));
+            Err(ClientError::Refused { .. }) if is_removed()? => SlotSet::default(),
+            copied => copied?.intersection(&missing),
+        };
         archive::end_section(&slots, sink)?;
         missing = missing.difference(&slots);
     }
@@ -88,17 +81,39 @@ fn next_shard(cache: &pb::Cache, missing: &SlotSet) -> Option<u32> {
         .map(|it| it.id)
 }
 
-/// Returns the slots that a shard has had all the time between two listings.
+/// Copies the journal that `read` yields, and returns the slots for which it counts. `list` describes the
+/// cache anew.
+fn copy_shard(
+    id: u32,
+    before: &pb::Cache,
+    list: &dyn Fn() -> Result<pb::Cache>,
+    read: &dyn Fn(Sink) -> Result<()>,
+    sink: Sink,
+) -> Result<SlotSet> {
+    let mut kept = None;
+    let mut scanner: Option<SlotScanner> = None;
+    read(&mut |part| {
+        if kept.is_none() {
+            let after = list()?;
+            kept = Some(kept_slots(before, &after, id));
+            // The return of a slot takes a new migration.
+            scanner = (after.migrations != before.migrations).then(SlotScanner::default);
+        }
+        if let Some(scanner) = &mut scanner {
+            scanner.push(part)?;
+        }
+        archive::write_journal(part, sink)
+    })?;
+    let held = scanner.map_or_else(|| Ok(SlotSet::all()), SlotScanner::finish)?;
+    Ok(held.intersection(&kept.unwrap_or_default()))
+}
+
+/// Returns the slots that a shard has in both listings.
 fn kept_slots(before: &pb::Cache, after: &pb::Cache, id: u32) -> SlotSet {
     let slots = |cache: &pb::Cache| {
         cache.shards.iter().find(|it| it.id == id).map_or_else(SlotSet::default, |it| slot_set(&it.slots))
     };
-    // If a resharding was reversed, a slot may have left and returned.
-    if wanted(before) == wanted(after) {
-        slots(before).intersection(&slots(after))
-    } else {
-        SlotSet::default()
-    }
+    slots(before).intersection(&slots(after))
 }
 
 fn fetch_journal(session: &Session, connection: &Connection, id: u32, shard: bool, sink: Sink) -> Result<()> {
@@ -117,6 +132,15 @@ fn fetch_journal(session: &Session, connection: &Connection, id: u32, shard: boo
 
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
+
+    use quorate_cache::{Content, Entry};
+    use quorate_memcached::CAS_KEY;
+    use quorate_protocol::codec::Writer;
+    use quorate_table::{BatchWriter, Edit, Mutation, OWNERSHIP_KEY, Ownership, SYSTEM, Table, Value};
+    use quorate_transfer::Layout;
+    use quorate_transfer::backup::{CacheRestore, Execute};
+
     use super::*;
 
     fn slots(first: u32, last: u32) -> Vec<pb::SlotRange> {
@@ -133,6 +157,21 @@ mod tests {
             shards: vec![shard(2, slots(0, border - 1)), shard(3, slots(border, 16_383))],
             ..Default::default()
         }
+    }
+
+    /// Writes a journal that sets one key, both in the hidden database and in database 0.
+    fn journal(key: &[u8], value: &[u8], sink: Sink) -> Result<()> {
+        let mut batch = BatchWriter::default();
+        for db in [SYSTEM, 0] {
+            batch.push(Mutation::Edit { db, key, edit: Edit::Put { value, expires_ms: None } });
+        }
+        let begin = Entry::Begin { ends: 0, round: 1, nonce: 0, seed: (0, 0) };
+        let write = Entry::Numbered { epoch: 1, number: 0, content: Content::LastPiece(batch.take().into()) };
+        for entry in [Writer::whole(&begin), Writer::whole(&write)] {
+            sink(&(entry.len() as u32).to_le_bytes())?;
+            sink(&entry)?;
+        }
+        Ok(())
     }
 
     #[test]
@@ -157,6 +196,43 @@ mod tests {
             assert!(id == 2 || missing == slot_set(&slots(100, 299)));
         }
         assert!(missing.is_empty());
-        assert!(kept_slots(&cache(1, 100), &cache(2, 100), 3).is_empty());
+    }
+
+    #[test]
+    fn a_journal_does_not_count_for_slots_that_left_and_returned() {
+        let own = Ownership { version: 5, served: SlotSet::of(0..=39), frozen: SlotSet::of(40..=49) };
+        let read = |sink: Sink| journal(OWNERSHIP_KEY, &Writer::whole(&own), sink);
+        let after = pb::Cache { migrations: 4, ..cache(2, 100) };
+        let copied = copy_shard(2, &cache(2, 100), &|| Ok(after.clone()), &read, &mut |_| Ok(()));
+        assert_eq!(copied.expect("a journal"), SlotSet::of(0..=49));
+    }
+
+    #[test]
+    fn every_restored_shard_gets_the_highest_cas_counter() {
+        let read = |sink: Sink| -> Result<()> {
+            sink(archive::MAGIC)?;
+            for (counter, range) in [(255_u64, 0..=9), (512, 10..=19), (257, 20..=16_383)] {
+                journal(CAS_KEY, &counter.to_be_bytes(), &mut |part| archive::write_journal(part, sink))?;
+                archive::end_section(&SlotSet::of(range), sink)?;
+            }
+            Ok(())
+        };
+        let counters = RefCell::new(Vec::new());
+        let shard: Execute = &|request| {
+            let mut words = Vec::new();
+            quorate_resp::split_request(request, &mut words);
+            if let [b"TRANSFER", b"FINISH", _, _, batch] = words[..] {
+                let mut table = Table::new([0, 0]);
+                table.replay(batch).expect("a batch");
+                if let Some(Value::String(counter)) = table.get(SYSTEM, CAS_KEY).map(|entry| entry.value) {
+                    counters.borrow_mut().push(counter.bytes().to_vec());
+                }
+            }
+            Ok(b":1\r\n".to_vec())
+        };
+        let layout = Layout::of(&cache(2, 100));
+        let restore = CacheRestore::begin(&layout, &[shard, shard], b"origin").expect("replies");
+        restore.expect("a new cache").send(&read).expect("restored");
+        assert_eq!(counters.take(), [512_u64.to_be_bytes(); 2]);
     }
 }

@@ -111,6 +111,20 @@ impl Reader {
     }
 }
 
+/// Finds the slots of which a shard's journal has all keys, without keeping the keys in memory.
+#[derive(Default)]
+pub struct SlotScanner(Loader);
+
+impl SlotScanner {
+    pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
+        self.0.push(bytes).and_then(|()| self.0.discard_keys()).map_err(unreadable)
+    }
+
+    pub fn finish(self) -> Result<SlotSet> {
+        Ok(held_slots(&self.0.finish().map_err(unreadable)?).unwrap_or_default())
+    }
+}
+
 /// Returns the slots of which a shard has all keys.
 fn held_slots(table: &Table) -> Option<SlotSet> {
     table.ownership().map(|own| own.served.union(&own.frozen))

@@ -1,7 +1,7 @@
 //! Loads an [exported](crate::Export) journal outside of a replica.
 
 use quorate_protocol::codec::Malformed;
-use quorate_table::Table;
+use quorate_table::{BatchWriter, Mutation, Table};
 
 use super::Replay;
 use crate::entry::{Content, Entry};
@@ -29,6 +29,13 @@ impl Loader {
             }
         }
         Ok(())
+    }
+
+    /// Frees the keys that a shard's journal has yielded so far. The hidden database stays.
+    pub fn discard_keys(&mut self) -> Result<(), Malformed> {
+        let mut flush = BatchWriter::default();
+        flush.push(Mutation::Flush(0));
+        self.table.as_mut().map_or(Ok(()), |table| table.replay(&flush.take()))
     }
 
     fn apply(&mut self, content: Content) -> Result<(), Malformed> {
