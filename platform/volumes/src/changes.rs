@@ -78,6 +78,10 @@ impl<const CAPACITY: usize> ChangeLog<CAPACITY> {
         self.entries.shrink_to(2 * self.entries.len());
     }
 
+    pub fn memory_bytes(&self) -> usize {
+        self.entries.capacity() * size_of::<(u64, BlobChange)>()
+    }
+
     fn first_after(&self, revision: u64) -> usize {
         self.entries.partition_point(|(at, _)| *at <= revision)
     }

@@ -23,6 +23,8 @@ use quorate_node::replica::apply::{KindHost, SharedMachine};
 use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
 use quorate_node::volumes::unavailable;
 
+use crate::change_caches::ChangeCache;
+
 /// What the last [comparison](crate::comparison) has found about a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Verdict {
@@ -42,7 +44,7 @@ pub struct BucketReplica {
     machine: SharedMachine<Self>,
     proposer: Proposer<Result<Outcome, Error>>,
     pub verdict: Mutex<Verdict>,
-    blob_changes: Mutex<bucket::BlobChanges>,
+    blob_changes: ChangeCache,
 }
 
 impl BucketReplica {
@@ -53,7 +55,7 @@ impl BucketReplica {
             state: RwLock::new(state),
             proposer: Proposer::new(replica),
             verdict: Mutex::default(),
-            blob_changes: Mutex::default(),
+            blob_changes: ChangeCache::default(),
         }
     }
 
@@ -91,7 +93,7 @@ impl BucketReplica {
         match query {
             _ if self.replica.has_failed() => Err(Error::NotHere),
             Query::BlobChanges(asked) => {
-                self.blob_changes.lock().page(&state, asked).map(Answer::BlobChanges)
+                self.blob_changes.with(|cache| cache.page(&state, asked)).map(Answer::BlobChanges)
             }
             _ => bucket::query(&state, query),
         }

@@ -7,6 +7,7 @@
 mod access_log;
 mod applications;
 mod bucket;
+mod change_caches;
 mod comparison;
 mod events;
 mod frontend;

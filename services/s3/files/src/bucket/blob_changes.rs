@@ -52,6 +52,10 @@ impl BlobChanges {
         Ok(page)
     }
 
+    pub fn memory_bytes(&self) -> usize {
+        self.log.memory_bytes()
+    }
+
     fn starting_at(end: Position) -> Self {
         let mut log = ChangeLog::default();
         log.forget(end.revision);
