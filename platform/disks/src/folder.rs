@@ -22,6 +22,7 @@ use quorate_kv::{Directory, GroupKind, Members};
 use quorate_volumes::folder::{Consent, Facts, Label, Origin, Refusal, Verdict, is_of_other_store, judge};
 
 use crate::copies;
+use crate::watchdog::Watchdog;
 
 /// How often the generation counter in the label is incremented while blocks are written. If the data
 /// directory is restored from a backup, its copy of the label has a lower counter than the folder's label.
@@ -44,6 +45,8 @@ pub enum FolderError {
     Copied { path: PathBuf, other: PathBuf },
     #[error("{path} and {other} (--files-dir) are the same directory: name only one of them")]
     Repeated { path: PathBuf, other: PathBuf },
+    #[error("{path} (--files-dir) does not exist: correct the path, or mount its disk and create it there")]
+    Absent { path: PathBuf },
     #[error(transparent)]
     Blocks(#[from] BlockError),
 }
@@ -98,6 +101,7 @@ struct Judgement {
 pub struct Folder {
     pub blocks: DiskBlocks,
     pub path: PathBuf,
+    pub watchdog: Watchdog,
     shared: Arc<Shared>,
     nonce: u64,
     /// The mutable state. Its lock is held during I/O.
@@ -135,6 +139,7 @@ impl Folder {
         Folder {
             blocks: DiskBlocks::unloaded_directory(&path, shared.holder.cluster),
             path,
+            watchdog: Watchdog::default(),
             shared: Arc::clone(shared),
             nonce,
             state: Mutex::default(),
@@ -175,7 +180,7 @@ impl Folder {
                 *self.failure.lock() = Some(error.to_string());
                 Ok(())
             }
-            Err(error @ FolderError::Blocks(BlockError::Io { .. })) => {
+            Err(error @ (FolderError::Absent { .. } | FolderError::Blocks(BlockError::Io { .. }))) => {
                 self.set_failure(Some(error.to_string()));
                 Ok(())
             }
@@ -271,6 +276,9 @@ impl Folder {
         let Judgement { verdict, file, is_recorded, has_moved, .. } = self.judge(known)?;
         let label = match verdict {
             Verdict::Own(label) => label,
+            Verdict::Unused(_) if !self.can_be_created() && !self.path.exists() => {
+                return Err(FolderError::Absent { path: self.path.clone() });
+            }
             Verdict::Unused(label) => {
                 let is_alone = self.shared.accepted.lock().is_empty();
                 if is_alone && self.shared.holder.origin == (Origin::Restarted { has_volumes: true }) {
@@ -305,6 +313,13 @@ impl Folder {
             self.record(state)?;
         }
         Ok(label)
+    }
+
+    /// One of several folders is created only in the data directory. Any other path that does not exist may
+    /// be mistyped, or on a disk that is not mounted.
+    fn can_be_created(&self) -> bool {
+        self.shared.paths.len() == 1
+            || copies::spelling(&self.path) == copies::spelling(&self.shared.data_dir.join("files"))
     }
 
     fn judge(&self, known: &Known) -> Result<Judgement, BlockError> {
@@ -443,7 +458,7 @@ impl Folder {
     }
 
     pub fn has_failed(&self) -> bool {
-        self.failure.lock().is_some()
+        self.watchdog.is_stalled() || self.failure.lock().is_some()
     }
 
     /// Returns true if the last check found the folder of blocks removed, emptied or replaced, so that none
@@ -453,7 +468,12 @@ impl Folder {
     }
 
     pub fn failure(&self) -> Option<String> {
-        self.failure.lock().clone()
+        let stall = self.watchdog.is_stalled().then(|| self.stall_error().to_string());
+        stall.or_else(|| self.failure.lock().clone())
+    }
+
+    pub fn stall_error(&self) -> BlockError {
+        BlockError::from_io(self.path.display().to_string(), io::Error::other("its disk hangs"))
     }
 
     pub fn refused(&self, refusal: Refusal) -> FolderError {

@@ -3,11 +3,16 @@
 //! While some folder works, the blocks in a failed one count as missing, so repair fetches them into the
 //! others. They are not removed, and are still read where no other folder has them. If the folder comes
 //! back, a block may be there twice. One copy is then removed, but only after the other has been read whole.
+//!
+//! One of several folders also counts as failed while its disk hangs, and is then not even read. No lock that
+//! another folder's reads, writes or removals need is held during I/O.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -30,11 +35,28 @@ const BUSY_WRITES: u64 = 8;
 const SEARCH_TIME: Duration = Duration::from_millis(200);
 const SEARCH_BLOCKS: usize = 32;
 
+/// Blocks are removed this many at a time, so that a long removal does not look like a stalled disk.
+const REMOVAL_BLOCKS: usize = 256;
+
 struct Slot {
     folder: Folder,
     /// The free space at the last check, in units of `SPACE_UNIT_BYTES`.
     spare_units: AtomicU64,
     writes: AtomicU64,
+    /// Held during a removal. Otherwise a block could be removed everywhere and written here again just after
+    /// it was found to be a duplicate, and would then lose its only copy.
+    removal: Mutex<()>,
+}
+
+impl Slot {
+    /// Removes blocks, unless `is_due` returns false once earlier removals have ended.
+    fn remove_if(&self, keys: &[Key], is_due: impl FnOnce() -> bool) -> Result<(), Error> {
+        let _removal = self.removal.lock();
+        if !is_due() {
+            return Err(Error::Unavailable);
+        }
+        changed(&self.folder, self.folder.watchdog.watch(|| self.folder.blocks.remove(keys)))
+    }
 }
 
 /// What the metrics show of a folder.
@@ -51,9 +73,9 @@ pub struct Folders {
     shared: Arc<Shared>,
     slots: Vec<Slot>,
     has_duplicates: AtomicBool,
-    /// The key at which the search for duplicates goes on. Every removal holds this lock, so that the copy
-    /// which the search keeps is not removed meanwhile.
+    /// The key at which the search for duplicates goes on.
     search: Mutex<Option<Key>>,
+    stalls: AtomicU64,
 }
 
 impl Folders {
@@ -71,9 +93,16 @@ impl Folders {
             folder: Folder::new(&shared, path.clone(), nonce.wrapping_add(number)),
             spare_units: AtomicU64::new(0),
             writes: AtomicU64::new(0),
+            removal: Mutex::default(),
         };
         let slots = shared.paths.iter().zip(0..).map(slot).collect();
-        Folders { shared, slots, has_duplicates: AtomicBool::new(true), search: Mutex::default() }
+        Folders {
+            shared,
+            slots,
+            has_duplicates: AtomicBool::new(true),
+            search: Mutex::default(),
+            stalls: AtomicU64::new(0),
+        }
     }
 
     fn all(&self) -> impl Iterator<Item = &Folder> {
@@ -122,7 +151,10 @@ impl Folders {
         }
         // Known folders come first, because the verdict on any other depends on them.
         let (old, new): (Vec<_>, Vec<_>) = self.all().partition(|folder| folder.is_remembered(known));
-        old.into_iter().chain(new).try_for_each(|folder| folder.open(known))?;
+        old.iter().chain(&new).try_for_each(|folder| folder.open(known))?;
+        for folder in new.into_iter().filter(|folder| self.count() > 1 && !folder.has_failed()) {
+            self.warn_if_unmounted(&folder.path);
+        }
         let Shared { data_dir, holder, paths, .. } = &*self.shared;
         for copy in copies::read(data_dir, holder.member).unwrap_or_default() {
             if !self.shared.accepted.lock().contains_key(&copy.label.folder)
@@ -139,6 +171,37 @@ impl Folders {
         Ok(())
     }
 
+    /// A mount point without its disk looks like any other empty directory, except for its file system.
+    fn warn_if_unmounted(&self, new: &Path) {
+        let others = self.shared.paths.iter().map(PathBuf::as_path).filter(|other| *other != new);
+        if let Some(other) = others.chain([Path::new("/")]).find(|other| device(other) == device(new)) {
+            tracing::warn!(
+                "the new folder {} is on the same file system as {}: check that its disk is mounted",
+                new.display(),
+                other.display()
+            );
+        }
+    }
+
+    /// Looks for disks that hang, without waiting for any. Call it once a second. A single folder is never
+    /// given up, because no other could take its blocks.
+    pub fn tick(&self) {
+        for folder in self.all() {
+            if self.count() > 1 && folder.watchdog.tick() {
+                self.shared.has_changed.store(true, Relaxed);
+                if folder.watchdog.is_stalled() {
+                    self.stalls.fetch_add(1, Release);
+                    tracing::error!("a disk takes no blocks for now: {}", folder.stall_error());
+                }
+            }
+        }
+    }
+
+    /// Returns how often a disk was found to hang. A call during which this number rises may never return.
+    pub fn stalls(&self) -> u64 {
+        self.stalls.load(Acquire)
+    }
+
     /// Returns the number of folders.
     pub fn count(&self) -> usize {
         self.slots.len()
@@ -151,19 +214,18 @@ impl Folders {
     /// Fails if the folder turns out not to be this member's. The member must then stop.
     pub fn check(&self, number: usize, known: &Known) -> Result<bool, FolderError> {
         let Slot { folder, spare_units, .. } = &self.slots[number];
-        let has_changed = folder.check(known)? | self.shared.has_changed.swap(false, Relaxed);
+        let has_changed =
+            folder.watchdog.watch(|| folder.check(known))? | self.shared.has_changed.swap(false, Relaxed);
         if self.count() > 1 {
             let spare_bytes = Capacity::of(&folder.path).and_then(|it| it.spare_bytes).unwrap_or(0);
             spare_units.store(spare_bytes / SPACE_UNIT_BYTES, Relaxed);
             self.has_duplicates.fetch_or(has_changed, Relaxed);
-            if number == 0 {
-                self.remove_duplicates();
-            }
         }
         Ok(has_changed)
     }
 
-    fn remove_duplicates(&self) {
+    /// Continues the search for blocks that are in several folders, and removes the spare copies.
+    pub fn remove_duplicates(&self) {
         let Some(mut next) = self.search.try_lock() else { return };
         if next.is_none() && self.has_duplicates.swap(false, Relaxed) {
             *next = Some(Key::default());
@@ -172,23 +234,32 @@ impl Folders {
         while let Some(from) = next.filter(|_| begun.elapsed() < SEARCH_TIME) {
             let mut keys = self.keys(from, SEARCH_BLOCKS + 1);
             *next = if keys.len() > SEARCH_BLOCKS { keys.pop() } else { None };
-            for key in keys {
-                let mut holders: Vec<&Folder> =
-                    self.working().filter(|folder| has_key(folder, key)).collect();
-                let is_sound = |it: &&Folder| {
-                    let is_read = matches!(it.blocks.read(key, 0, u32::MAX), Ok(Some(_)));
-                    // Repair must learn of a block whose copies all turn out to be damaged.
-                    self.shared.has_changed.fetch_or(!is_read, Relaxed);
-                    is_read
-                };
-                if holders.len() > 1
-                    && let Some(kept) = holders.iter().position(|it| it.blocks.contains(key) && is_sound(it))
-                {
-                    holders.remove(kept);
-                    holders.into_iter().for_each(|folder| _ = changed(folder, folder.blocks.remove(&[key])));
-                }
-            }
+            keys.into_iter().for_each(|key| self.keep_one_copy(key));
         }
+    }
+
+    fn keep_one_copy(&self, key: Key) {
+        let mut holders: Vec<&Slot> =
+            self.slots.iter().filter(|it| !it.folder.has_failed() && has_key(&it.folder, key)).collect();
+        let is_stored = |folder: &Folder| !folder.has_failed() && folder.blocks.contains(key);
+        let is_sound = |folder: &Folder| {
+            let is_read = matches!(read(folder, key, 0, u32::MAX), Ok(Some(_)));
+            // Repair must learn of a block whose copies all turn out to be damaged.
+            self.shared.has_changed.fetch_or(!is_read, Relaxed);
+            is_read
+        };
+        if holders.len() > 1
+            && let Some(at) = holders.iter().position(|it| is_stored(&it.folder) && is_sound(&it.folder))
+        {
+            let kept = holders.remove(at);
+            holders.into_iter().for_each(|slot| _ = slot.remove_if(&[key], || is_stored(&kept.folder)));
+        }
+    }
+
+    /// Returns the number of the folder for whose disk a read of this block would wait first.
+    pub fn source_of(&self, key: Key) -> Option<usize> {
+        let holders = self.all().enumerate().filter(|(_, it)| has_key(it, key) && !it.watchdog.is_stalled());
+        holders.min_by_key(|(_, folder)| read_order(folder, key)).map(|(number, _)| number)
     }
 
     /// Returns true if the block is durable and not in doubt.
@@ -211,10 +282,10 @@ impl Folders {
     /// Fails if no copy can be read.
     pub fn read(&self, key: Key, offset: u32, length: u32) -> Result<Option<Bytes>, BlockError> {
         let mut folders: Vec<&Folder> = self.all().collect();
-        folders.sort_by_cached_key(|folder| (folder.has_failed(), !folder.blocks.contains(key)));
+        folders.sort_by_cached_key(|folder| read_order(folder, key));
         let mut result = Ok(None);
         for folder in folders {
-            match folder.blocks.read(key, offset, length) {
+            match read(folder, key, offset, length) {
                 Ok(Some(data)) => return Ok(Some(data)),
                 other => result = result.and(other),
             }
@@ -229,7 +300,7 @@ impl Folders {
     /// Fails if every folder is full or fails.
     pub fn write(&self, key: Key, data: &Bytes, has_room: impl Fn(&Path) -> bool) -> Result<(), Error> {
         let mut slots: Vec<&Slot> = self.slots.iter().filter(|slot| !slot.folder.has_failed()).collect();
-        slots.sort_by_cached_key(|Slot { folder, spare_units, writes }| {
+        slots.sort_by_cached_key(|Slot { folder, spare_units, writes, .. }| {
             let writes = writes.load(Relaxed);
             let space = std::cmp::Reverse(spare_units.load(Relaxed) / (writes + 1));
             (!has_key(folder, key), writes >= BUSY_WRITES, space, folder.blocks.usage().bytes)
@@ -237,10 +308,11 @@ impl Folders {
         let mut result = Err(Error::Unavailable);
         for Slot { folder, writes, .. } in slots {
             writes.fetch_add(1, Relaxed);
-            let written = match folder.blocks.contains(key) || has_room(&folder.path) {
-                true => folder.begin_write().and_then(|()| folder.blocks.write_bytes(key, data.clone())),
-                false => Err(BlockError::Full),
-            };
+            let written =
+                folder.watchdog.watch(|| match folder.blocks.contains(key) || has_room(&folder.path) {
+                    true => folder.begin_write().and_then(|()| folder.blocks.write_bytes(key, data.clone())),
+                    false => Err(BlockError::Full),
+                });
             writes.fetch_sub(1, Relaxed);
             result = changed(folder, written);
             if result.is_ok() {
@@ -252,13 +324,15 @@ impl Folders {
         result
     }
 
-    /// Removes blocks from all folders that work.
+    /// Removes blocks from all folders that work. It stops once [`stalls`](Self::stalls) differs from the
+    /// given number: the caller may have stopped waiting, and may need the blocks again.
     ///
     /// # Errors
     /// Fails if no folder works, or if one fails now.
-    pub fn remove(&self, keys: &[Key]) -> Result<(), Error> {
-        let _search = self.search.lock();
-        let results = self.working().map(|folder| changed(folder, folder.blocks.remove(keys)));
+    pub fn remove(&self, keys: &[Key], stalls: u64) -> Result<(), Error> {
+        let results = self.slots.iter().filter(|slot| !slot.folder.has_failed()).map(|slot| {
+            keys.chunks(REMOVAL_BLOCKS).try_for_each(|keys| slot.remove_if(keys, || self.stalls() == stalls))
+        });
         results.reduce(Result::and).unwrap_or(Err(Error::Unavailable))
     }
 
@@ -306,6 +380,22 @@ impl Folders {
             failure: folder.failure(),
         }
     }
+}
+
+/// Returns the device of `path`, or of its nearest existing ancestor.
+pub fn device(path: &Path) -> Option<u64> {
+    path.ancestors().chain([Path::new(".")]).find_map(|it| it.metadata().ok()).map(|it| it.dev())
+}
+
+fn read_order(folder: &Folder, key: Key) -> (bool, bool) {
+    (folder.has_failed(), !folder.blocks.contains(key))
+}
+
+fn read(folder: &Folder, key: Key, offset: u32, length: u32) -> Result<Option<Bytes>, BlockError> {
+    if folder.watchdog.is_stalled() && has_key(folder, key) {
+        return Err(folder.stall_error());
+    }
+    folder.watchdog.watch(|| folder.blocks.read(key, offset, length))
 }
 
 /// Returns true if the folder has the block, even if it is in doubt.

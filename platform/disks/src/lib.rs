@@ -5,6 +5,7 @@
 //! | `folders` | the union: which folder takes a block, and what the failure of one means |
 //! | `folder` | checks that one folder is this member's own, and that it works |
 //! | `copies` | the copies of the folders' labels in the data directory |
+//! | `watchdog` | detects a disk that hangs |
 //!
 //! A block may be in any folder, and nothing records in which. So folders can be added, left out and
 //! reordered. The rest of the cluster sees only the member, and to repair a failed disk means missing blocks.
@@ -15,6 +16,7 @@ mod folder;
 mod folders;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 
 pub use folder::{FolderError, Holder, Known};
-pub use folders::{FolderState, Folders};
+pub use folders::{FolderState, Folders, device};

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use quorate_config::FileSettings;
 use quorate_volumes::folder::Origin;
 
+use crate::watchdog::STALL_TICKS;
 use crate::{Folders, Holder, Known};
 
 fn known() -> Known {
@@ -40,6 +41,7 @@ fn fill(folders: &Folders) -> usize {
 
 fn filled(names: &str) -> tempfile::TempDir {
     let home = tempfile::tempdir().unwrap();
+    names.chars().for_each(|name| fs::create_dir(home.path().join(name.to_string())).unwrap());
     assert_eq!(fill(&open(home.path(), names)), 4);
     home
 }
@@ -50,8 +52,10 @@ fn folders_can_be_added_moved_and_reordered() {
     let home = home.path();
     // Release 0.4 wrote no path into the copy.
     fs::copy(home.join("a/label"), home.join("files-label")).unwrap();
+    fs::create_dir(home.join("b")).unwrap();
     open(home, "ba").write([9; 24], &Bytes::from("new"), |_| true).unwrap();
     fs::rename(home.join("b"), home.join("c")).unwrap();
+    fs::create_dir(home.join("b")).unwrap();
     let folders = open(home, "abc");
     assert_eq!(folders.failures(), None);
     assert_eq!(folders.keys([2; 24], 9), [[2; 24], [3; 24], [9; 24]]);
@@ -72,7 +76,7 @@ fn a_folder_that_was_left_out_comes_back_and_the_sound_copies_stay() {
         }
     }
     assert_eq!(folders.usage().blocks, 6);
-    folders.check(0, &known()).unwrap();
+    folders.remove_duplicates();
     assert_eq!(folders.usage().blocks, 4);
     (0..4).for_each(|byte| assert_eq!(folders.read([byte; 24], 0, 9).unwrap().unwrap(), "intact"));
 }
@@ -88,6 +92,7 @@ fn a_lost_folder_is_named_and_is_not_created_again_without_consent() {
     drop(folders);
     assert!(open(home, "ab").failures().unwrap().contains("/a (--files-dir) is missing"));
     assert!(!home.join("a").exists());
+    fs::create_dir(home.join("a")).unwrap();
     open_with(home, "ab", true).unwrap().write([9; 24], &Bytes::from("new"), |_| true).unwrap();
     assert!(open_with(home, "ab", true).err().unwrap().contains("is in order"));
     assert_eq!(open(home, "ab").usage().blocks, 5);
@@ -135,6 +140,7 @@ fn a_disk_is_used_when_it_is_mounted_late_or_after_it_was_given_up() {
     drop(folders);
 
     fs::rename(home.join("b"), home.join("x")).unwrap();
+    fs::create_dir(home.join("b")).unwrap();
     assert_eq!(fill(&open_with(home, "ab", true).unwrap()), 2);
     mount();
     assert_eq!(open(home, "ab").failures(), None);
@@ -143,4 +149,38 @@ fn a_disk_is_used_when_it_is_mounted_late_or_after_it_was_given_up() {
 #[test]
 fn relative_paths_have_one_spelling() {
     assert_eq!(crate::copies::spelling(Path::new("./b/")), crate::copies::spelling(Path::new("b")));
+}
+
+#[test]
+fn an_added_folder_is_used_only_once_it_exists() {
+    let home = filled("a");
+    let added = home.path().join("b");
+    let folders = open(home.path(), "ab");
+    folders.write([9; 24], &Bytes::from("new"), |_| true).unwrap();
+    assert!(folders.failures().unwrap().contains("/b (--files-dir) does not exist"));
+    fs::create_dir(added).unwrap();
+    assert!(folders.check(1, &known()).unwrap());
+    assert_eq!(folders.failures(), None);
+}
+
+#[test]
+fn a_disk_counts_as_failed_while_it_hangs() {
+    let home = filled("ab");
+    let folders = open(home.path(), "ab");
+    // This runs in the middle of a write to the first folder.
+    let hang = |_: &Path| {
+        (0..STALL_TICKS).for_each(|_| folders.tick());
+        assert!(folders.failures().unwrap().contains("/a: its disk hangs"));
+        assert!(folders.check(1, &known()).unwrap());
+        assert!(folders.read([0; 24], 0, 9).is_err());
+        assert_eq!(fill(&folders), 2);
+        // A removal from before the stall has no effect any more.
+        assert!(folders.remove(&[[1; 24]], 0).is_err() && folders.contains([1; 24]));
+        folders.remove(&[[1; 24]], folders.stalls()).unwrap();
+        true
+    };
+    folders.write([9; 24], &Bytes::from("new"), hang).unwrap();
+    folders.tick();
+    folders.remove_duplicates();
+    assert_eq!((folders.failures(), folders.usage().blocks), (None, 4));
 }

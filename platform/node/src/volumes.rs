@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 
 use crate::cluster::{Cluster, VolumeAccess};
 use crate::node::workers::Worker;
-use crate::node::{descriptors, entropy, threads};
+use crate::node::{entropy, threads};
 pub use host::unavailable;
 use host::{BlockCalls, VolumeHost};
 pub use quorate_disks::{FolderError, Folders, Holder, Known};
@@ -36,9 +36,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Fails if the system cannot start more threads.
 pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
-    let nodes = config.nodes_in_process;
     tokio::runtime::Builder::new_multi_thread()
-        .max_blocking_threads(descriptors::for_disk(nodes).min(threads::for_disk(nodes)))
+        .max_blocking_threads(disk::max_threads(config))
         .thread_name("files")
         .on_thread_start(|| threads::lower_priority_by(NICENESS))
         .enable_all()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, join3};
 use quorate_disks::{Folders, Known};
 use quorate_kv::{Command, DirectoryChange};
 use quorate_volumes::{Request, Volumes};
@@ -14,7 +14,33 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks the folders of blocks periodically, until the member stops. A disk that hangs delays no other.
 pub async fn watch_folders(cluster: Arc<Cluster>, folders: Arc<Folders>, volumes: Volumes) {
-    join_all((0..folders.count()).map(|number| watch_folder(&cluster, &folders, number, &volumes))).await;
+    let checks = (0..folders.count()).map(|number| watch_folder(&cluster, &folders, number, &volumes));
+    join3(join_all(checks), watch_failures(&cluster, &folders), remove_duplicates(&folders)).await;
+}
+
+/// Looks for disks that hang, and records an event when a folder begins or ceases to fail.
+async fn watch_failures(cluster: &Cluster, folders: &Folders) {
+    let mut failed = vec![false; folders.count()];
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        folders.tick();
+        for (number, had_failed) in failed.iter_mut().enumerate() {
+            let state = folders.state_of(number);
+            let has_failed = state.failure.is_some();
+            if std::mem::replace(had_failed, has_failed) != has_failed {
+                let action = if has_failed { "fault began" } else { "fault ended" };
+                cluster.node.events.note(action, &format!("failed_folder {}", state.path.display()));
+            }
+        }
+    }
+}
+
+async fn remove_duplicates(folders: &Arc<Folders>) {
+    while folders.count() > 1 {
+        let searched = Arc::clone(folders);
+        _ = tokio::task::spawn_blocking(move || searched.remove_duplicates()).await;
+        tokio::time::sleep(INTERVAL).await;
+    }
 }
 
 async fn watch_folder(cluster: &Cluster, folders: &Arc<Folders>, number: usize, volumes: &Volumes) {

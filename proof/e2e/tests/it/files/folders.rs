@@ -168,6 +168,7 @@ fn a_folder_that_goes_away_takes_no_blocks_until_it_is_back() {
 fn the_blocks_of_a_failed_disk_are_fetched_to_a_disk_that_was_added() {
     let (mut store, mut objects) = filled(2);
     let added = folder(&store, 2);
+    fs::create_dir(&added).expect("a folder");
     store.cluster.kill(0);
     restart(&mut store, 0, &[&format!("--files-dir={}", added.display())]);
     fs::remove_dir_all(folder(&store, 0)).expect("removed");
@@ -178,6 +179,8 @@ fn the_blocks_of_a_failed_disk_are_fetched_to_a_disk_that_was_added() {
     assert!(store.status(1).to_string().contains("blocks-0"), "{}", store.status(1));
     assert!(String::from_utf8_lossy(&store.cluster.run(&[1], &["status"]).stderr).contains("blocks-0"));
     store.cluster.shows(0, &format!("quorate_files_folder_failed{{folder={:?}}} 1", folder(&store, 0)));
+    let events = || store.cluster.retry(&[1], &["events"], TIMEOUT);
+    wait_until!(events().contains("failed_folder"), TIMEOUT, "{}", events());
 }
 
 #[test]
