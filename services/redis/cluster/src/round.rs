@@ -53,6 +53,8 @@ pub enum Finish {
     },
     /// The job finds out whether the client is logged in.
     Probe,
+    /// A second shard checks a provisional login.
+    RepeatedLogin,
     Identity {
         is_reset: bool,
     },

@@ -2,6 +2,7 @@
 
 mod calls;
 mod finish;
+mod logins;
 mod plan;
 mod sessions;
 mod several;
@@ -111,6 +112,8 @@ pub struct Router {
     is_authenticated: Option<bool>,
     /// The login has been checked since the last request was planned.
     is_probed: bool,
+    /// The request with which another shard can confirm a provisional login.
+    provisional_login: Option<Bytes>,
     /// A shard at which the client has subscriptions.
     subscribed_at: Option<ShardId>,
     is_reconciled: bool,
@@ -151,6 +154,7 @@ impl Router {
             is_authenticated: origin.is_operator.then_some(true),
             identity: Identity::of(&new_session(origin)),
             is_probed: false,
+            provisional_login: None,
             subscribed_at: None,
             is_reconciled: true,
             transaction: None,

@@ -24,3 +24,24 @@ fn kills_warnings_and_timeouts_work_at_every_member() {
     assert_eq!(author.call("CONFIG SET timeout 1"), "OK");
     assert_eq!(author.receive().unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
 }
+
+#[test]
+fn a_script_does_not_hold_up_new_clients_of_other_shards() {
+    let cluster = start(setup(1).at_highest_level(), "--shards 2 --proxy");
+    for line in ["MSET a 1 b 2", "CONFIG SET lua-time-limit 300000", "ACL SETUSER reader on >p +get ~*"] {
+        assert_eq!(retry(&cluster, 0, line), "OK");
+    }
+    let connect = || Redis::at(&cluster, 0);
+    // A script without keys runs at the shard that checks logins. The other shard has the key `a`.
+    let mut author = connect();
+    author.send("EVAL while(1)do\nend 0").unwrap();
+    wait_until!(connect().call("FUNCTION KILL").contains("is busy"), TIMEOUT, "the script does not run");
+    for login in ["AUTH reader p", "HELLO 2 AUTH reader p"] {
+        let mut reader = connect();
+        reader.call(login);
+        assert_eq!(reader.call("GET a"), "1");
+        assert!(reader.call("DEL a").contains("NOPERM"));
+    }
+    let mut killer = connect();
+    assert_eq!(["GET a", "SCRIPT KILL", "GET b"].map(|line| killer.call(line)), ["1", "OK", "2"]);
+}

@@ -31,6 +31,11 @@ impl Connection {
         };
     }
 
+    /// Sets the session for the next attachment, without ending the current one.
+    pub fn replace_session(&mut self, session: Bytes) {
+        self.session = session.into();
+    }
+
     /// Returns the encoded session as of the last answer.
     pub fn session(&self) -> &[u8] {
         &self.session

@@ -242,8 +242,10 @@ impl Router {
         for index in take(&mut lane.queue) {
             let part = &mut self.round.parts[index];
             let finish = &self.round.jobs[part.job].finish;
-            let is_for_shard =
-                matches!(finish, Finish::Merge(_) | Finish::Internal { .. } | Finish::Subscription);
+            let is_for_shard = matches!(
+                finish,
+                Finish::Merge(_) | Finish::Internal { .. } | Finish::Subscription | Finish::RepeatedLogin
+            );
             let target = match part.slot {
                 Some(slot) => Some(self.topology.shard_of(slot)),
                 None if lane.is_retired => (!is_for_shard).then(|| self.topology.home()),

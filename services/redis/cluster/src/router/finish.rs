@@ -69,6 +69,10 @@ impl Router {
                 None
             }
             Finish::Probe => self.finish_probe(first),
+            Finish::RepeatedLogin => {
+                self.finish_repeated_login(first);
+                None
+            }
             Finish::Identity { is_reset } => self.finish_identity(first, is_reset),
             Finish::Shared => {
                 let mut reply = self.round.take_reply(first);

@@ -102,6 +102,13 @@ impl Router {
         }
         let passes_script = self.identity.is_provisional()
             && matches!(name, "" | "ping" | "command" | "command|docs" | "script|kill" | "function|kill");
+        if self.identity.is_provisional()
+            && !passes_script
+            && !self.is_probed
+            && self.repeat_login(name, &rule)
+        {
+            return None;
+        }
         if lacks_login && !passes_script && !self.is_probed {
             self.probe();
             return None;

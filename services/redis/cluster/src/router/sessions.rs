@@ -1,7 +1,7 @@
 //! Keeps a client's sessions at the shards alike.
 //!
 //! One shard executes a command such as `AUTH`, and the others get a copy of the resulting [`Identity`] when
-//! they are next used. So the router keeps no password, and the command waits for no failed shard. Only a
+//! they are next used. So the router needs no password, and the command waits for no failed shard. Only a
 //! shard with subscriptions or watches, which a new session would lose, executes the command as well.
 
 use alloc::vec::Vec;
@@ -32,11 +32,16 @@ impl Router {
         let connection = &self.lane(shard).connection;
         let identity = Identity::of(connection.session());
         self.is_authenticated = Some(connection.is_authenticated());
+        self.note_login(&identity, part);
         if identity == self.identity && !is_reset {
             return;
         }
+        if identity.is_provisional() {
+            self.home = shard;
+        } else if self.identity.is_provisional() {
+            self.home = self.topology.home();
+        }
         self.identity = identity;
-        self.home = if self.identity.is_provisional() { shard } else { self.topology.home() };
         for at in 0..self.lanes.len() {
             let other = self.lanes[at].shard;
             let is_watched = self.watch.is_some_and(|watch| watch.shard == other && !watch.is_lost);

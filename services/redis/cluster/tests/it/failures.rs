@@ -27,6 +27,14 @@ fn a_failed_shard_costs_only_its_own_requests() {
 }
 
 #[test]
+fn clients_log_in_without_the_first_shard() {
+    let mut world = World::new(true);
+    world.configure("requirepass", "p");
+    world.set_leader(0, None);
+    world.check(1, "GET a; AUTH p; PING; INCR a; INCR c", "NOAUTH; OK; PONG; 1; 1");
+}
+
+#[test]
 fn blocked_requests_and_subscribers_outlive_their_shard() {
     let mut world = World::new(true);
     world.check(1, "XADD a 1-1 f v; XREAD BLOCK 0 STREAMS a $; INCR b", "1-1");

@@ -44,6 +44,13 @@ impl Identity {
         out.into_bytes()
     }
 
+    #[must_use]
+    pub fn without_login(&self) -> Identity {
+        let mut identity = self.clone();
+        identity.profile.user = None;
+        identity
+    }
+
     /// Returns the name of the user, which is empty without a login.
     pub fn user(&self) -> &[u8] {
         self.profile.user.as_ref().map(|login| &login.name[..]).unwrap_or_default()
