@@ -38,7 +38,7 @@ struct Served<E> {
     bulk: BulkWrites,
     /// Keeps a client that has logged in from being evicted, however long it is idle.
     login: Option<Busy>,
-    /// The time by which the client of a closed session must read more of its output.
+    /// The time by which the client must read more of its output.
     deadline_ms: Option<u64>,
 }
 
@@ -75,7 +75,10 @@ impl<E: Endpoint> Served<E> {
             let until_ms = match progress {
                 Progress::Aborted => return Poll::Ready(Err(ErrorKind::ConnectionAborted.into())),
                 Progress::Closed if !had_output && is_flushed => return Poll::Ready(Ok(())),
-                Progress::Closed => Some(self.closing_deadline_ms()?),
+                Progress::Closed => Some(self.write_deadline_ms()?),
+                Progress::Waiting(until_ms) if E::HAS_WRITE_TIMEOUT && had_output && !has_written => {
+                    Some(self.write_deadline_ms()?.min(until_ms.unwrap_or(u64::MAX)))
+                }
                 Progress::Waiting(until_ms) => until_ms,
                 Progress::Sent => continue,
             };
@@ -133,10 +136,71 @@ impl<E: Endpoint> Served<E> {
         }
     }
 
-    fn closing_deadline_ms(&mut self) -> io::Result<u64> {
+    fn write_deadline_ms(&mut self) -> io::Result<u64> {
         let now_ms = monotonic_ms();
         let deadline_ms =
             *self.deadline_ms.get_or_insert(now_ms + self.client.timeouts().stall.as_millis() as u64);
         if now_ms < deadline_ms { Ok(deadline_ms) } else { Err(ErrorKind::TimedOut.into()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use bytes::{Bytes, BytesMut};
+    use quorate_budget::Timeouts;
+
+    use super::*;
+
+    /// An open session whose output never ends.
+    struct Endless(VecDeque<Bytes>);
+
+    impl Endpoint for Endless {
+        const HAS_WRITE_TIMEOUT: bool = true;
+
+        fn input(&mut self) -> &mut BytesMut {
+            unreachable!("no input is wanted")
+        }
+
+        fn wants_input(&self) -> bool {
+            false
+        }
+
+        fn end_input(&mut self) {}
+
+        fn advance(&mut self) -> Progress {
+            Progress::Waiting(None)
+        }
+
+        fn output(&self) -> &VecDeque<Bytes> {
+            &self.0
+        }
+
+        fn on_written(&mut self, _: usize) {}
+
+        fn charge(&mut self, _: bool) {}
+
+        fn park(&mut self, until_ms: Option<u64>, _: &mut Context<'_>) -> bool {
+            assert!(until_ms.is_some(), "the connection waits without a deadline");
+            false
+        }
+
+        fn is_authenticated(&self) -> bool {
+            true
+        }
+
+        fn is_idle(&self) -> bool {
+            true
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_that_does_not_read_times_out() {
+        let (socket, _peer) = tokio::net::UnixStream::pair().unwrap();
+        let client = Client::new(Timeouts { stall: Duration::from_millis(10), ..Timeouts::default() });
+        let session = Endless(VecDeque::from([Bytes::from_static(&[0; 4096])]));
+        let ended = serve(Socket::Unix(socket), session, client).await;
+        assert_eq!(ended.unwrap_err().kind(), ErrorKind::TimedOut);
     }
 }

@@ -8,6 +8,9 @@ use bytes::{Bytes, BytesMut};
 use crate::session::{Progress, Session};
 
 pub trait Endpoint {
+    /// Whether a client that stops reading its output is closed even while its session is open.
+    const HAS_WRITE_TIMEOUT: bool = false;
+
     /// Returns the buffer to which the client's bytes are appended.
     fn input(&mut self) -> &mut BytesMut;
     fn wants_input(&self) -> bool;

@@ -150,6 +150,9 @@ impl Connection {
 }
 
 impl Endpoint for Connection {
+    // A client that does not read is not read either, so both sides could wait forever.
+    const HAS_WRITE_TIMEOUT: bool = true;
+
     fn input(&mut self) -> &mut BytesMut {
         self.adapter.input()
     }
