@@ -84,7 +84,10 @@ pub enum ShardingChange {
         cache: u32,
         step: MigrationStep,
     },
-    /// Replaces a further shard that has no replica left by an empty one with the same slots.
+    /// Replaces a shard that has no replica left by an empty one with the same slots.
+    ///
+    /// The first shard must be replaced last. The oldest other shard then becomes the first, since it has the
+    /// users and settings, and the cache takes its id.
     ResetLost {
         shard: u32,
         write_quorum: u32,
@@ -94,6 +97,10 @@ pub enum ShardingChange {
 
 fn require(is_current: bool) -> Result<(), Error> {
     if is_current { Ok(()) } else { Err(Error::NotFound) }
+}
+
+fn is_lost(shard: &DirectoryEntry) -> bool {
+    shard.replicas.is_empty() && shard.leaving.is_empty()
 }
 
 impl Directory {
@@ -111,7 +118,8 @@ impl Directory {
         self.sharding.maps.get(&cache)
     }
 
-    /// Returns the id of the cache to which a shard belongs. Any other id is returned unchanged.
+    /// Returns the id of the cache to which a shard belongs, which is the lowest among its shards. Any other
+    /// id is returned unchanged.
     pub fn cache_of(&self, group: u32) -> u32 {
         let found = self.sharding.maps.range(..group).rfind(|(_, map)| map.shards.contains(&group));
         found.map_or(group, |(cache, _)| *cache)
@@ -251,14 +259,36 @@ impl Directory {
     }
 
     fn reset_lost_shard(&mut self, lost: u32, write_quorum: u32, replicas: Vec<u64>) -> Result<(), Error> {
-        let cache = self.cache_of(lost);
+        let is_first = self.shard_map(lost).is_some();
+        let cache = if is_first { self.promote_oldest_shard(lost)? } else { self.cache_of(lost) };
         let (_, entry) = self.take(lost)?;
-        require(cache != lost && entry.replicas.is_empty() && entry.leaving.is_empty())?;
+        require(cache != lost && is_lost(&entry))?;
         let new = self.add_shard(write_quorum, replicas)?;
         self.keyspaces.values_mut().filter(|it| it.id == new).for_each(|it| it.settings = entry.settings);
         self.sharding.maps.get_mut(&cache).ok_or(Error::NotFound)?.replace(lost, new);
         self.reconcile_shards(cache);
         Ok(())
+    }
+
+    /// Lets the first shard and the oldest other one change places, and returns the cache's new id. Both keep
+    /// their slots.
+    fn promote_oldest_shard(&mut self, cache: u32) -> Result<u32, Error> {
+        require(!self.is_trashed(cache))?;
+        let mut map = self.sharding.maps.remove(&cache).ok_or(Error::NotFound)?;
+        let index = (1..map.shards.len()).min_by_key(|index| map.shards[*index]).ok_or(Error::NotFound)?;
+        map.shards.swap(0, index);
+        let id = map.shards[0];
+        let (first_name, first) = self.take(cache)?;
+        let (further_name, mut successor) = self.take(id)?;
+        require(!is_lost(&successor))?;
+        successor.settings.port = first.settings.port;
+        self.keyspaces.insert(first_name, successor);
+        self.keyspaces.insert(further_name, first);
+        self.sharding.maps.insert(id, map);
+        if let Some(port) = self.sharding.memcached_ports.remove(&cache) {
+            self.sharding.memcached_ports.insert(id, port);
+        }
+        Ok(id)
     }
 
     /// Adds an entry under a provisional name, and returns its id. `reconcile_shards` completes it.

@@ -3084,7 +3084,7 @@ pub mod caches_server {
         /// The next part of the cache's journal, with all that was committed before the call for the first part.
         /// After an error, or a pause of a minute, begin anew.
         async fn cache_save(&self, request: Request<CacheSaveRequest>) -> RpcResult<CacheSaveResponse>;
-        /// Replaces the shards that have no replica left by empty ones. The first shard cannot be replaced.
+        /// Replaces the shards that have no replica left by empty ones.
         async fn cache_reset_lost(&self, request: Request<CacheResetLostRequest>) -> RpcResult<CacheResetLostResponse>;
     }
 

@@ -177,6 +177,28 @@ fn only_a_shard_without_replicas_is_reset() {
 }
 
 #[test]
+fn the_oldest_surviving_shard_succeeds_a_lost_first_one() {
+    let directory = &mut with_cache(3);
+    let reset = |shard| {
+        DirectoryChange::Sharding(ShardingChange::ResetLost { shard, write_quorum: 0, replicas: vec![3] })
+    };
+    assert_eq!(apply(directory, reset(CACHE)), Err(Error::NotFound));
+    directory.remove_member(1);
+    directory.remove_member(2);
+    assert_eq!(apply(directory, reset(CACHE)), Err(Error::NotFound));
+    assert_eq!(apply(directory, reset(3)), Ok(()));
+    assert_eq!(apply(directory, reset(CACHE)), Ok(()));
+
+    let groups = directory.cache_groups(4);
+    assert_eq!(Vec::from_iter(groups.iter().map(|it| (it.0, it.1.id))), [("a", 4), ("a.2", 5), ("a.3", 6)]);
+    assert_eq!(directory.cache_spec(groups[0].1), spec(3, 1200));
+    assert_eq!(Vec::from_iter(directory.ports()), [("cache/a", 6379), ("cache/a", 11211)]);
+    assert_eq!([4, 5, 6].map(|shard| directory.cache_of(shard)), [4; 3]);
+    let owners = directory.shard_map(4).expect("a map").ranges().map(|(_, shard)| shard);
+    assert_eq!(Vec::from_iter(owners), [6, 5, 4]);
+}
+
+#[test]
 fn a_map_with_a_gap_is_not_decoded() {
     let mut sharding = with_cache(3).sharding;
     sharding.maps.values_mut().for_each(|map| _ = map.owners.remove(1));

@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use crate::caches::{self, not_found, status_of};
 use crate::users::reconcile;
-use crate::{options, shards};
+use crate::{options, shards, succession};
 
 pub struct CachesAdmin(pub Service);
 
@@ -257,20 +257,23 @@ impl pb::caches_server::Caches for CachesAdmin {
     ) -> Result<Response<pb::CacheResetLostResponse>, Status> {
         let (caller, pb::CacheResetLostRequest { id }) = self.0.admit(request)?;
         let directory = current_directory(&caller).await?;
-        let (name, first) = find(&directory, id)?;
-        if first.replicas.is_empty() && first.leaving.is_empty() {
-            return Err(Status::failed_precondition(
-                "quorate: the cache has lost its users and settings: delete it, and restore or create it",
-            ));
-        }
+        let (name, _) = find(&directory, id)?;
+        let is_lost = |entry: &DirectoryEntry| entry.replicas.is_empty() && entry.leaving.is_empty();
+        let groups = directory.cache_groups(id);
+        let survivors = Vec::from_iter(groups.iter().filter(|it| !is_lost(it.1)).map(|it| it.1.id));
         let mut shards = shards::describe(&directory, id);
-        shards.retain(|shard| shard.replicas.is_empty() && shard.leaving.is_empty());
-        for shard in &shards {
+        shards.retain(|shard| !survivors.contains(&shard.id));
+        let first = match survivors.contains(&id) {
+            true => id,
+            false => succession::prepare(caller.cluster(), name, survivors).await?,
+        };
+        // The directory replaces the first shard only after the others.
+        for shard in shards.iter().rev() {
             let replacement =
                 caches::replacement(caller.cluster(), find_group(&directory, shard.id)?).await?;
             change(&caller, name, replacement).await?;
         }
-        shards::prepare_briefly(caller.cluster(), id).await;
+        shards::prepare_briefly(caller.cluster(), first).await;
         Ok(Response::new(pb::CacheResetLostResponse { shards }))
     }
 }

@@ -9,6 +9,7 @@ mod readiness;
 mod resources;
 mod routes;
 mod shards;
+mod succession;
 mod users;
 
 use quorate_admin::Registration;

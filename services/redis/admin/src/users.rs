@@ -36,6 +36,11 @@ fn rules(privilege: Privilege) -> &'static [&'static str] {
 pub async fn command(cluster: &Cluster, id: u32, words: &[&str]) -> Result<Frame, Status> {
     let mut request = Vec::new();
     quorate_resp::encode_request(words, &mut request);
+    send(cluster, id, request).await
+}
+
+/// Like [`command`], for an encoded request.
+pub async fn send(cluster: &Cluster, id: u32, request: Vec<u8>) -> Result<Frame, Status> {
     match Frame::parse(&execute(cluster, id, request.into()).await?) {
         Ok(Some((Frame::Error(why), _))) => {
             Err(Status::failed_precondition(format!("quorate: a cache answers: {}", why.escape_ascii())))

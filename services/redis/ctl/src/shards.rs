@@ -152,7 +152,7 @@ pub(super) async fn reset_lost(context: &Context, name: &str) -> Result<(), Clie
     let mut objects = Vec::new();
     for shard in &shards {
         let slots = format_slots(&shard.slots);
-        text += &format!("Shard {} starts empty; lost slots: {slots}\n", shard.name);
+        text += &format!("Shard {} is replaced by an empty one; lost slots: {slots}\n", shard.name);
         objects.push(json!({ "name": shard.name, "slots": slots }));
     }
     if shards.is_empty() {
@@ -168,10 +168,8 @@ pub(super) async fn reset_lost(context: &Context, name: &str) -> Result<(), Clie
 pub fn lost_slots(caches: &[pb::Cache], is_lost: &dyn Fn(&str) -> Option<bool>) -> Vec<String> {
     let mut lines = Vec::new();
     for pb::Cache { name, shards, .. } in caches.iter().filter(|cache| !cache.shards.is_empty()) {
-        if is_lost(name) == Some(true) {
-            lines.push(format!(
-                "The cache {name} is lost as a whole, since its first shard has its users and settings"
-            ));
+        if shards.iter().all(|shard| is_lost(&shard.name) == Some(true)) {
+            lines.push(format!("The cache {name} is lost as a whole"));
             continue;
         }
         for shard in shards {

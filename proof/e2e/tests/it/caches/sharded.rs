@@ -154,6 +154,33 @@ mod long {
     }
 
     #[test]
+    fn the_loss_of_the_first_shard_keeps_the_other_keys_and_the_password() {
+        let mut cluster = start(setup(3).at_highest_level(), "--shards 3 --proxy --replicas 1");
+        fill(&cluster, 300, 1);
+        assert_eq!(retry(&cluster, 0, "CONFIG SET requirepass secret"), "OK");
+        let lost = shards(&cluster).remove(0);
+        let id = |at| u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id");
+        let at = (0..3).find(|at| lost["replicas"][0] == id(*at)).expect("a member");
+        let left = (at + 1) % 3;
+        cluster.kill(at);
+        cluster.await_write(&[left]);
+        cluster.retry(&[left], &["recover", &format!("m{at}"), "--apply"], TIMEOUT);
+        assert_eq!(json(&cluster, left, "cache reset-lost jobs")["shards"][0]["slots"], lost["slots"]);
+
+        let kept = (300 - lost["keys"].as_u64().expect("a count")).to_string();
+        let count = || {
+            let mut redis = Redis::connect(cluster.cache_port(left)).ok()?;
+            redis.try_call("AUTH secret").ok()?;
+            redis.try_call("DBSIZE").ok()
+        };
+        wait_until!(count().as_ref() == Some(&kept), TIMEOUT, "{:?} keys are left", count());
+        let redis = &mut Redis::at(&cluster, left);
+        assert!(redis.try_call("LLEN k0").expect("a reply").contains("NOAUTH"));
+        assert_eq!(redis.try_call("AUTH secret").expect("a reply"), "OK");
+        exchange(redis, 50, &|key| (format!("FCALL seven 1 k{key}"), "7".into()));
+    }
+
+    #[test]
     fn a_cache_of_twice_a_members_memory_survives_the_loss_of_a_zone() {
         const BYTES: usize = 4000;
         const KEYS: usize = 2 * (32 << 20) / BYTES + 1;
