@@ -1,6 +1,7 @@
 //! A copy of a replica's numbers, which can be read while its cache is busy.
 
 use quorate_cache::Cache;
+use quorate_commands::shard_steps::Revision;
 use quorate_commands::{Counters, Durability};
 
 /// A cache's load is measured by its number of commands in the current and the previous period.
@@ -19,6 +20,7 @@ pub struct Figures {
     pub keys: u64,
     pub clients: u64,
     pub counters: Counters,
+    pub shared_revision: Option<Revision>,
     period: u64,
     /// The number of commands at the beginning of the last two periods, the older first.
     earlier_commands: [u64; 2],
@@ -43,6 +45,7 @@ impl Figures {
         self.keys = engine.key_count() as u64;
         self.clients = engine.client_count() as u64;
         self.counters = engine.counters();
+        self.shared_revision = engine.shared_revision();
     }
 
     pub fn recent_commands(&self) -> u64 {

@@ -1,12 +1,15 @@
 //! Runs the state machines of `quorate-resharding` for the caches whose first shard this member leads.
+//!
+//! Each request wakes a quiescent group. So after a successful round, a worker sends none until the cache's
+//! [`Fingerprint`] changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_commands::ShardRole;
-use quorate_commands::shard_steps::{ShardReply, ShardStep};
+use quorate_commands::shard_steps::{Revision, ShardReply, ShardStep};
 use quorate_kv::{Command, Directory, DirectoryChange, MigrationStep, ShardMap, ShardingChange};
 use quorate_node::groups::GroupId;
 use quorate_resharding::{Action, Next, Outcome, Resharder, Sharing};
@@ -23,6 +26,36 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 /// A change of the shared state is passed on before it is answered. This is for those that were interrupted.
 const SHARING_INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Bounds the life of a difference that no fingerprint shows, such as an operator's change of a single shard.
+const MAX_REST: Duration = Duration::from_secs(600);
+
+type BeginSharing = fn(GroupId, GroupId) -> (Sharing, Next);
+
+/// What this member knows of a cache without asking a shard.
+#[derive(PartialEq)]
+struct Fingerprint {
+    map: ShardMap,
+    /// The member and the round of each shard's leader. A recovery that sets a shard back changes them.
+    leaders: Vec<(u64, u64)>,
+    shared_revision: Revision,
+}
+
+impl Fingerprint {
+    /// Returns `None` while the cache is being created or resharded, or a shard lacks a leader.
+    fn of(shared: &Shared, cache: GroupId) -> Option<Fingerprint> {
+        let directory = shared.cluster.directory();
+        let is_complete = directory.cache_settings(cache).is_complete;
+        let map = directory.shard_map(cache).filter(|map| is_complete && !map.is_resharding())?;
+        let route = |shard: GroupId| shared.routes.read().get(&shard).cloned();
+        let leader = |shard: &GroupId| route(*shard)?.leader().map(|claim| (claim.member, claim.round));
+        Some(Fingerprint {
+            map: map.clone(),
+            leaders: map.shards.iter().map(leader).collect::<Option<_>>()?,
+            shared_revision: route(cache)?.runner()?.figures().shared_revision?,
+        })
+    }
+}
 
 pub fn role_of(directory: &Directory, group: GroupId) -> ShardRole {
     let cache_bytes = directory.shard_map(directory.cache_of(group)).map_or(0, |map| map.memory_bytes);
@@ -43,11 +76,16 @@ async fn change(shared: &Shared, cache: GroupId, step: MigrationStep) -> Outcome
     applied.outcome.map(|_| ShardReply::Done).map_err(|_| "it has refused the step".into())
 }
 
-async fn share_with(shared: Arc<Shared>, cache: GroupId, shard: GroupId) -> Result<(), String> {
+async fn share_with(
+    shared: Arc<Shared>,
+    cache: GroupId,
+    shard: GroupId,
+    begin: BeginSharing,
+) -> Result<(), String> {
     let mut failure = String::from("a shard has not answered in time");
     let attempts = async {
         while shards_of(&shared, cache).contains(&shard) {
-            let (mut sharing, mut next) = Sharing::begin(cache, shard);
+            let (mut sharing, mut next) = begin(cache, shard);
             failure = loop {
                 match next {
                     Next::Ask(group, step) => next = sharing.advance(ask(&shared, group, step).await),
@@ -64,9 +102,13 @@ async fn share_with(shared: Arc<Shared>, cache: GroupId, shard: GroupId) -> Resu
 
 /// Returns once all shards have the users, settings, scripts and functions that the first has now.
 pub async fn share(shared: &Arc<Shared>, cache: GroupId) -> Result<(), String> {
+    share_with_all(shared, cache, Sharing::begin).await
+}
+
+async fn share_with_all(shared: &Arc<Shared>, cache: GroupId, begin: BeginSharing) -> Result<(), String> {
     let mut tasks = JoinSet::new();
     for shard in shards_of(shared, cache).into_iter().skip(1) {
-        tasks.spawn_on(share_with(Arc::clone(shared), cache, shard), &shared.cluster.node.runtime);
+        tasks.spawn_on(share_with(Arc::clone(shared), cache, shard, begin), &shared.cluster.node.runtime);
     }
     let mut outcome = Ok(());
     while let Some(ended) = tasks.join_next().await {
@@ -91,24 +133,53 @@ pub async fn prepare(shared: &Arc<Shared>, cache: GroupId) -> Result<(), String>
     timeout(TIMEOUT, assigned).await.map_err(|_| "not all shards of the cache have a leader".into())
 }
 
-/// Waits for some time, or until the map is another than `known`. Returns false if the worker must end.
-async fn pause(maps: &mut watch::Receiver<ShardMap>, known: &ShardMap, duration: Duration) -> bool {
-    let changed = async { while maps.changed().await.is_ok() && *maps.borrow() == *known {} };
+/// Waits for some time, or for a new map that ends the pause. Returns false if the worker must end.
+async fn pause(
+    maps: &mut watch::Receiver<ShardMap>,
+    duration: Duration,
+    is_ended_by: impl Fn(&ShardMap) -> bool,
+) -> bool {
+    let changed = async { while maps.changed().await.is_ok() && !is_ended_by(&maps.borrow()) {} };
     _ = timeout(duration, changed).await;
     maps.has_changed().is_ok()
 }
 
+/// Waits while the cache has the fingerprint that it had before a successful round. Returns false if the
+/// worker must end.
+async fn rest(
+    shared: &Shared,
+    cache: GroupId,
+    maps: &mut watch::Receiver<ShardMap>,
+    settled: Option<Fingerprint>,
+) -> bool {
+    let begun = Instant::now();
+    while settled.is_some() && begun.elapsed() < MAX_REST && Fingerprint::of(shared, cache) == settled {
+        if !pause(maps, SHARING_INTERVAL, |_| true).await {
+            return false;
+        }
+    }
+    true
+}
+
 async fn keep_sharing(shared: Arc<Shared>, cache: GroupId, mut maps: watch::Receiver<ShardMap>) {
     let mut has_failed = false;
+    let mut begin: BeginSharing = Sharing::begin_comparing;
     loop {
-        let known = maps.borrow().clone();
-        let outcome = share(&shared, cache).await;
+        let shards = shards_of(&shared, cache);
+        let before = Fingerprint::of(&shared, cache);
+        let outcome = share_with_all(&shared, cache, begin).await;
+        if outcome.is_ok() {
+            begin = Sharing::begin;
+        }
         if !std::mem::replace(&mut has_failed, outcome.is_err())
             && let Err(why) = outcome
         {
             tracing::warn!(group = cache, why, "a shard may lack its cache's newest users and settings");
         }
-        if !pause(&mut maps, &known, SHARING_INTERVAL).await {
+        let settled = before.filter(|_| !has_failed);
+        if !pause(&mut maps, SHARING_INTERVAL, |map| map.shards != shards).await
+            || !rest(&shared, cache, &mut maps, settled).await
+        {
             return;
         }
     }
@@ -117,6 +188,7 @@ async fn keep_sharing(shared: Arc<Shared>, cache: GroupId, mut maps: watch::Rece
 async fn keep_resharding(shared: Arc<Shared>, cache: GroupId, mut maps: watch::Receiver<ShardMap>) {
     let mut resharder = Resharder::default();
     let mut outcome = Ok(ShardReply::Done);
+    let mut before = Fingerprint::of(&shared, cache);
     loop {
         let Some(map) = shared.cluster.directory().shard_map(cache).cloned() else { return };
         outcome = match resharder.advance(&map, outcome) {
@@ -128,9 +200,13 @@ async fn keep_resharding(shared: Arc<Shared>, cache: GroupId, mut maps: watch::R
                 if !is_noted {
                     _ = ask(&shared, cache, ShardStep::NoteStall(stall.into())).await;
                 }
-                if !pause(&mut maps, &map, Duration::from_millis(ms)).await {
+                let settled = before.filter(|_| !resharder.is_failing());
+                if !pause(&mut maps, Duration::from_millis(ms), |new| *new != map).await
+                    || !rest(&shared, cache, &mut maps, settled).await
+                {
                     return;
                 }
+                before = Fingerprint::of(&shared, cache);
                 Ok(ShardReply::Done)
             }
         };

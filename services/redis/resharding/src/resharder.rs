@@ -1,10 +1,15 @@
 //! Brings the shards of one cache to the state that the directory asks for.
 //!
-//! Each round surveys all shards, assigns them the slots of the map, and then carries out one migration.
+//! Each round surveys shards, assigns them the slots of the map, and then carries out one migration.
+//!
+//! A *full* survey asks all shards. The number of migrations grows with the number of shards, so in a large
+//! cache most surveys ask only the next source and target. Such a survey never changes which slots a shard
+//! has: any difference from the map, and any failure, leads to a full one.
 
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use quorate_commands::shard_steps::{ShardReply, ShardStatus, ShardStep};
 use quorate_kv::{MigrationStep, ShardMap, SlotMigration};
@@ -25,6 +30,9 @@ const STALL_FAILURES: u32 = 3;
 
 /// After this many rounds, a shard that is still busy counts as failing.
 const MAX_BUSY_ROUNDS: u32 = 400;
+
+/// A full survey lasts for one migration per this many shards, so its cost per migration is constant.
+const SHARDS_PER_MIGRATION: usize = 8;
 
 const REMEDY: &str = "raise the cache's --memory, or delete keys";
 
@@ -65,9 +73,44 @@ pub enum Bug {
 struct Survey {
     map: ShardMap,
     plan: Option<SlotMigration>,
+    shards: Vec<u32>,
     asked: usize,
     statuses: Vec<(u32, ShardStatus)>,
     failure: Option<String>,
+}
+
+impl Survey {
+    fn is_full(&self) -> bool {
+        self.shards.len() == self.map.shards.len()
+    }
+
+    /// Returns true if all shards have answered, and an assignment would at most raise their versions.
+    fn is_as_mapped(&self) -> bool {
+        self.failure.is_none()
+            && self.statuses.iter().all(|(shard, ShardStatus { ownership, .. })| {
+                let wanted = assignment(&self.map, *shard);
+                (1..=wanted.version).contains(&ownership.version)
+                    && *ownership == Ownership { version: ownership.version, ..wanted }
+            })
+    }
+}
+
+/// The maps for which the last full survey lasts.
+#[derive(Debug)]
+struct Coverage {
+    shards: Vec<u32>,
+    generations: Range<u64>,
+}
+
+impl Coverage {
+    fn of(map: &ShardMap) -> Coverage {
+        let end = map.generation + (map.shards.len() / SHARDS_PER_MIGRATION) as u64;
+        Coverage { shards: map.shards.clone(), generations: map.generation..end }
+    }
+
+    fn has(&self, map: &ShardMap) -> bool {
+        self.shards == map.shards && self.generations.contains(&map.generation)
+    }
 }
 
 /// The action whose outcome is awaited.
@@ -101,6 +144,7 @@ enum Phase {
 pub struct Resharder {
     sizes: Sizes,
     state: State,
+    coverage: Option<Coverage>,
     failures: u32,
     busy_rounds: u32,
     last_failure: String,
@@ -128,6 +172,10 @@ impl Resharder {
         self.bug = Some(bug);
     }
 
+    pub fn is_failing(&self) -> bool {
+        self.failures > 0
+    }
+
     /// Returns why there is no progress, or an empty text.
     pub fn stall(&self) -> &str {
         if self.failures >= STALL_FAILURES { &self.last_failure } else { "" }
@@ -139,7 +187,7 @@ impl Resharder {
         match (core::mem::take(&mut self.state), outcome) {
             (State::Waiting, _) => self.begin_round(map),
             (State::Surveying(mut survey), outcome) => {
-                let shard = survey.map.shards[survey.asked];
+                let shard = survey.shards[survey.asked];
                 survey.asked += 1;
                 match outcome {
                     Ok(ShardReply::Status(status)) => survey.statuses.push((shard, status)),
@@ -162,6 +210,7 @@ impl Resharder {
     fn note_failure(&mut self, why: String) {
         self.failures = self.failures.saturating_add(1);
         self.last_failure = why;
+        self.coverage = None;
     }
 
     fn fail(&mut self, why: String) -> Action {
@@ -187,21 +236,30 @@ impl Resharder {
     }
 
     fn begin_round(&mut self, map: &ShardMap) -> Action {
-        match map.migration {
-            Some(migration) => self.enter(migration, Phase::Fence, self.fence(migration)),
-            None => {
-                let plan = map.next_migration(self.sizes.slots);
-                self.survey(Survey { map: map.clone(), plan, asked: 0, statuses: Vec::new(), failure: None })
-            }
+        if let Some(migration) = map.migration {
+            self.coverage = None;
+            return self.enter(migration, Phase::Fence, self.fence(migration));
         }
+        let plan = map.next_migration(self.sizes.slots);
+        let shards = match (plan, &self.coverage) {
+            (Some(plan), Some(coverage)) if coverage.has(map) => alloc::vec![plan.source, plan.target],
+            _ => map.shards.clone(),
+        };
+        self.survey(Survey { map: map.clone(), plan, shards, asked: 0, statuses: Vec::new(), failure: None })
     }
 
     fn survey(&mut self, survey: Survey) -> Action {
         let Survey { map, statuses, .. } = &survey;
-        if let Some(&shard) = map.shards.get(survey.asked) {
+        if let Some(&shard) = survey.shards.get(survey.asked) {
             let slots = survey.plan.map(|plan| SlotSet::of(plan.slots.slots())).unwrap_or_default();
             self.state = State::Surveying(survey);
             return Action::Ask(shard, ShardStep::Survey(slots));
+        }
+        if survey.is_full() {
+            self.coverage = None;
+        } else if !survey.is_as_mapped() {
+            self.coverage = None;
+            return self.begin_round(map);
         }
         let is_complete = survey.failure.is_none();
         if let Some(step) =
@@ -233,9 +291,13 @@ impl Resharder {
             self.state = State::Assigning(survey, shards);
             return action;
         }
+        let is_full = survey.is_full();
         let Survey { map, plan, statuses, failure, .. } = survey;
         if let Some(why) = failure {
             return self.fail(why);
+        }
+        if is_full && plan.is_some() {
+            self.coverage = Some(Coverage::of(&map));
         }
         match plan {
             Some(migration) => self.begin_migration(&map, migration, &statuses),
@@ -350,7 +412,10 @@ impl Resharder {
                 (Phase::Release, assign(map, source))
             }
             (Phase::Release, Ok(_)) => return self.back_off(),
-            (Phase::End | Phase::Release, _) => return Action::Wait(MIN_RETRY_MS),
+            (Phase::End | Phase::Release, _) => {
+                self.coverage = None;
+                return Action::Wait(MIN_RETRY_MS);
+            }
             (_, other) => {
                 let shard = if matches!(phase, Phase::Export | Phase::Pull) { source } else { target };
                 self.note_failure(blame(map, shard, other));

@@ -25,6 +25,12 @@ impl Sharing {
         (Sharing { first, shard, wanted: None }, Next::Ask(first, ShardStep::Revision))
     }
 
+    /// Like [`begin`](Self::begin), but does not trust the shard's revision. That may stem from an earlier
+    /// first shard, and equal the current one's by chance.
+    pub fn begin_comparing(first: u32, shard: u32) -> (Sharing, Next) {
+        (Sharing { first, shard, wanted: None }, Next::Ask(shard, ShardStep::Inventory))
+    }
+
     pub fn advance(&mut self, outcome: Outcome) -> Next {
         match outcome {
             Ok(ShardReply::Revision(Some(revision))) if self.wanted.is_none() => {

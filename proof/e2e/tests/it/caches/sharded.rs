@@ -63,6 +63,7 @@ fn a_sharded_cache_is_administered_as_one() {
 
 mod long {
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::{Duration, Instant};
 
     use quorate_harness::Setup;
 
@@ -131,6 +132,21 @@ mod long {
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{said}");
         assert!(said.contains("more than its share") && said.contains("no Memcached port"), "{said}");
+    }
+
+    #[test]
+    fn idle_shards_stay_quiescent() {
+        let cluster = start(setup(3).at_highest_level(), "--shards 2");
+        let mut awake_at = Instant::now();
+        let mut has_rested = || {
+            let metrics = crate::http::get(&cluster.endpoint(0), "/metrics").body;
+            if !metrics.lines().any(|line| line == "quorate_replicas_quiescent 2") {
+                awake_at = Instant::now();
+            }
+            // This is longer than the intervals of the resharder and of the sharing.
+            awake_at.elapsed() > Duration::from_secs(6)
+        };
+        wait_until!(has_rested(), TIMEOUT, "the shards are woken again and again");
     }
 
     #[test]

@@ -78,7 +78,8 @@ fn write_item(db: &mut Database, key: &[u8], field: &[u8], value: Option<&[u8]>)
 }
 
 impl Engine {
-    pub(super) fn shared_revision(&self) -> Option<Revision> {
+    /// Returns the revision of the first shard's shared state that this leader is known to have.
+    pub fn shared_revision(&self) -> Option<Revision> {
         let changed_at = self.db.system_changed_at;
         match self.shard_role.is_further {
             true => self.sharding.adopted.filter(|adopted| adopted.1 == changed_at).map(|adopted| adopted.0),
