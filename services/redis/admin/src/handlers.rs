@@ -185,8 +185,9 @@ impl pb::caches_server::Caches for CachesAdmin {
             shards::prepare(caller.cluster(), entry.id).await?;
         }
         options::prepare_resharding(caller.cluster(), entry.id, &current, &spec).await?;
-        let changed = change(&caller, name, alteration).await;
-        let cache = changed.map_err(|error| options::explain_failure(error, &current, &spec))?;
+        let explain = |error: Status| options::explain_failure(error, &current, &spec);
+        options::lift_max_memory(caller.cluster(), entry.id, &current, &spec).await.map_err(explain)?;
+        let cache = change(&caller, name, alteration).await.map_err(explain)?;
         if needs_users {
             reconcile(caller.cluster(), entry.id, name).await?;
         }

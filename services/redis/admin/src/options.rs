@@ -36,7 +36,7 @@ pub async fn check_memcached(
     ))
 }
 
-/// Prepares a cache for another number of shards. This is the last step before the directory changes, since
+/// Prepares a cache for another number of shards. This must follow all other checks, since
 /// it restricts a plain cache to the commands of a sharded one.
 pub async fn prepare_resharding(
     cluster: &Cluster,
@@ -68,6 +68,23 @@ pub async fn prepare_resharding(
     }
     if before.options.shards == 0 {
         command(cluster, id, &["SHARD", "ENABLE"]).await?;
+    }
+    Ok(())
+}
+
+/// Resets `maxmemory` before the memory grows in a resharding. A shard's part of it is its part of the whole
+/// memory, so a shard that keeps its share would otherwise have to evict.
+pub async fn lift_max_memory(
+    cluster: &Cluster,
+    id: u32,
+    before: &CacheSpec,
+    after: &CacheSpec,
+) -> Result<(), Status> {
+    let is_resharding = after.options.shards != before.options.shards
+        || cluster.directory().shard_map(id).is_some_and(|map| map.is_resharding());
+    if is_resharding && after.settings.quota_bytes > before.settings.quota_bytes {
+        command(cluster, id, &["CONFIG", "SET", "maxmemory", "0"]).await?;
+        crate::shards::prepare_briefly(cluster, id).await;
     }
     Ok(())
 }

@@ -212,7 +212,6 @@ async fn set(
     check_change(name, before, wanted)?;
     settings.check_reads(wanted)?;
     shards::check(context, wanted, sets_password && !settings.no_password).await?;
-    shards::lift_max_memory(context, &cache, wanted).await?;
     // Unchanged options are left out, so that this cannot reverse a concurrent resharding.
     let sent =
         pb::CacheSettings { options: wanted.options.filter(|it| Some(*it) != before.options), ..wanted };

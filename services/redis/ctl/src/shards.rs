@@ -72,22 +72,6 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Resets `maxmemory` before the memory grows in a resharding. A shard's part of it is its part of the whole
-/// memory, so a shard that keeps its share would otherwise have to evict.
-pub(super) async fn lift_max_memory(
-    context: &Context,
-    cache: &pb::Cache,
-    wanted: pb::CacheSettings,
-) -> Result<(), ClientError> {
-    let before = cache.settings.unwrap_or_default();
-    let count = |settings: pb::CacheSettings| settings.options.map_or(0, |it| it.shards);
-    let is_resharding = cache.resharding.is_some() || count(wanted) != count(before);
-    if is_resharding && wanted.memory_bytes > before.memory_bytes {
-        reply(&context.client.write(&request(cache.id, &["CONFIG", "SET", "maxmemory", "0"])).await?)?;
-    }
-    Ok(())
-}
-
 /// Returns ranges of slots as in `0-99,200`.
 pub fn format_slots(slots: &[pb::SlotRange]) -> String {
     let range = |it: &pb::SlotRange| match it.first == it.last {

@@ -1,5 +1,6 @@
 //! The administration of sharded caches: commands, the trash, backups, and lost members.
 
+use quorate_api::proto::quorate as pb;
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use serde_json::Value;
 
@@ -59,6 +60,23 @@ fn a_sharded_cache_is_administered_as_one() {
     }
     assert!(shards(&cluster).iter().all(|shard| shard["memory_bytes"] == 32 << 20));
     check(&cluster, 100, 1);
+}
+
+#[tokio::test]
+async fn a_resharding_that_adds_memory_resets_maxmemory() {
+    let cluster = start(setup(1).at_highest_level(), "--shards 2 --proxy");
+    json(&cluster, 0, "cache set jobs --memory 32MB");
+    assert_eq!(retry(&cluster, 0, "CONFIG SET maxmemory 30000000"), "OK");
+    let limit = || retry(&cluster, 0, "CONFIG GET maxmemory");
+    let chosen = limit();
+    assert_refused(&cluster, "cache set jobs --shards 17 --memory 48MB", "8MB of memory for each shard");
+    assert_eq!(limit(), chosen);
+
+    let cache = cluster.raw(0).call(pb::CacheListRequest::default()).await.expect("listed").caches.remove(0);
+    let options = Some(pb::CacheOptions { shards: 3, proxy: true, memcached_port: 0 });
+    let settings = cache.settings.map(|it| pb::CacheSettings { memory_bytes: 48 << 20, options, ..it });
+    cluster.raw(0).call(pb::CacheSetRequest { id: cache.id, settings }).await.expect("changed");
+    assert_ne!(limit(), chosen);
 }
 
 mod long {
