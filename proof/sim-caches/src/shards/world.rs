@@ -152,6 +152,7 @@ impl World {
             sizes: Sizes {
                 slots: one_of(&mut random, &[2_048, 8_192]),
                 piece_bytes: one_of(&mut random, &[700, 3_000, 100_000]),
+                shards_per_migration: one_of(&mut random, &[1, 8]),
             },
             random,
             maps: Vec::new(),

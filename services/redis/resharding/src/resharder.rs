@@ -31,9 +31,6 @@ const STALL_FAILURES: u32 = 3;
 /// After this many rounds, a shard that is still busy counts as failing.
 const MAX_BUSY_ROUNDS: u32 = 400;
 
-/// A full survey lasts for one migration per this many shards, so its cost per migration is constant.
-const SHARDS_PER_MIGRATION: usize = 8;
-
 const REMEDY: &str = "raise the cache's --memory, or delete keys";
 
 #[derive(Clone, Copy, Debug)]
@@ -42,11 +39,13 @@ pub struct Sizes {
     /// repeats it from its beginning.
     pub slots: u16,
     pub piece_bytes: u32,
+    /// A full survey lasts for one migration per this many shards, so its cost per migration is constant.
+    pub shards_per_migration: usize,
 }
 
 impl Default for Sizes {
     fn default() -> Self {
-        Sizes { slots: 1_024, piece_bytes: 256 << 10 }
+        Sizes { slots: 1_024, piece_bytes: 256 << 10, shards_per_migration: 8 }
     }
 }
 
@@ -103,8 +102,8 @@ struct Coverage {
 }
 
 impl Coverage {
-    fn of(map: &ShardMap) -> Coverage {
-        let end = map.generation + (map.shards.len() / SHARDS_PER_MIGRATION) as u64;
+    fn of(map: &ShardMap, sizes: Sizes) -> Coverage {
+        let end = map.generation + (map.shards.len() / sizes.shards_per_migration.max(1)) as u64;
         Coverage { shards: map.shards.clone(), generations: map.generation..end }
     }
 
@@ -297,7 +296,7 @@ impl Resharder {
             return self.fail(why);
         }
         if is_full && plan.is_some() {
-            self.coverage = Some(Coverage::of(&map));
+            self.coverage = Some(Coverage::of(&map, self.sizes));
         }
         match plan {
             Some(migration) => self.begin_migration(&map, migration, &statuses),
