@@ -91,7 +91,9 @@ impl Call<'_> {
             edits.iter().for_each(|(name, edit)| settings.edit(name, edit));
             let topic = NewTopic { name, partitions, settings };
             catalog.check_create(&topic).map_err(status_of)?;
-            self.run(|streams| async move { streams.create_shards().await }).await?.map_err(status_of)?;
+            self.run(|streams| async move { streams.prepare_for_topics().await })
+                .await?
+                .map_err(status_of)?;
             let create = CatalogChange::Follow { topic, salt: quorate_node::entropy(), source };
             return only(self.streams.change_catalog(vec![create]).await).map(|()| response);
         };

@@ -96,7 +96,7 @@ impl Streams {
     /// Fails if a topic of another origin has the name, or if no majority of the cluster's voting members
     /// answers.
     pub async fn begin_restore(&self, topic: NewTopic, origin: Bytes) -> Result<Option<Arc<Topic>>, Error> {
-        self.create_shards().await?;
+        self.prepare_for_topics().await?;
         let name = topic.name.clone();
         let change = CatalogChange::BeginRestore { topic, salt: self.salt(), origin: origin.clone() };
         let created: Result<(), Error> = self.change_catalog([change].into()).await.into_iter().collect();

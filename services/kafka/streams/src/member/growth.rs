@@ -6,6 +6,7 @@
 //! A member's directory may lag behind the catalog. So whatever must reach all partitions of a topic takes
 //! the number of shards from the catalog, and fails while one of them is unknown.
 
+use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
@@ -31,11 +32,36 @@ impl Streams {
         numbers.fold(SHARDS, |count, number| count.max(number.saturating_add(1)))
     }
 
+    /// Returns the number of shards that new topics should use.
+    fn target_shards(&self) -> u8 {
+        let host = self.volumes.host();
+        let wanted = wanted_shards(&host.members(), &host.directory(), |id| self.volumes.is_up(id));
+        wanted.max(self.known_shards())
+    }
+
+    /// Creates the shards for a new topic. A topic never gains shards, so the first topics of a large cluster
+    /// wait for the added ones. Later topics use those that are ready.
+    ///
+    /// # Errors
+    /// Fails like [`create_shards`](Self::create_shards), or if the added shards are not ready yet.
+    pub async fn prepare_for_topics(&self) -> Result<(), Error> {
+        self.create_shards().await?;
+        let catalog = self.known_catalog().unwrap_or_default();
+        let wanted = self.target_shards();
+        if wanted <= catalog.shards() || catalog.topics().next().is_some() {
+            return Ok(());
+        }
+        match Box::pin(self.add_shards(wanted)).await {
+            Err(Error::Unavailable | Error::Overloaded | Error::OutcomeUnknown) => Err(Error::Unavailable),
+            // A lasting failure, such as a full directory, must not prevent topics. `grow` logs it.
+            _ => Ok(()),
+        }
+    }
+
     /// Calls [`add_shards`](Self::add_shards) if shards are lacking. `catalog` may be stale.
     pub(super) async fn grow(&self, catalog: &Catalog) {
         let host = self.volumes.host();
-        let wanted = wanted_shards(&host.members(), &host.directory(), |id| self.volumes.is_up(id));
-        let wanted = wanted.max(self.known_shards());
+        let wanted = self.target_shards();
         if (wanted > catalog.shards() || (SHARDS..catalog.shards()).any(|it| self.shard(it).is_err()))
             && let Err(error) = self.add_shards(wanted).await
         {

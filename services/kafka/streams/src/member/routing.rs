@@ -1,6 +1,5 @@
 //! Creates the shards, finds them in the directory, and sends requests to their replicas.
 
-use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +8,6 @@ use quorate_kv::{DirectoryEntry, GroupKind};
 use quorate_volumes::tasks::within;
 
 use super::{Streams, join_all};
-use crate::catalog::Catalog;
 use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupRequest};
@@ -73,8 +71,6 @@ impl Streams {
             self.volumes.create_volumes().await?;
             let voters = host.members().full_members().count() as u32;
             unless_created(self.volumes.create_group(GroupKind::Shard, CATALOG.into(), voters).await)?;
-            // A topic never gains shards, so the first ones cannot wait for the catalog's leader to add them.
-            Box::pin(self.grow(&Catalog::default())).await;
         }
         Ok(())
     }

@@ -118,7 +118,7 @@ impl Streams {
     /// Creates topics, and the shards if there are none. Returns the result for each topic. Names and
     /// settings must have been checked.
     pub async fn create_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<(), Error>> {
-        match self.create_shards().await {
+        match self.prepare_for_topics().await {
             Ok(()) => {
                 let create = |topic| CatalogChange::Create { topic, salt: self.salt() };
                 self.change_catalog(topics.into_iter().map(create).collect()).await

@@ -49,6 +49,8 @@ fn the_first_topic_of_a_large_cluster_uses_added_shards() {
     let mut runner = Runner::new(1, None);
     runner.cluster.world().level = 7;
     let streams = runner.cluster.member(1);
+    // An earlier request has created the catalog, but has added no shards.
+    runner.run(streams.create_shards()).unwrap();
     // A thirteenth shard in the directory has the effect of a thirteenth member.
     runner.run(streams.volumes().create_groups(GroupKind::Shard, vec!["12".into()])).unwrap();
     assert_eq!(runner.create("first", 1, &[]).shards, 13);
