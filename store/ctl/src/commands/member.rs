@@ -174,7 +174,8 @@ impl MoveLeader {
     /// Finds the current leader and asks it to transfer the leadership. No other member accepts that request.
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = targets(context, !context.has_endpoints).await?;
-        let nobody = "none of the endpoints leads; name that of the leader (see `quorate status`)";
+        let nobody =
+            "none of the endpoints leads; name that of the leader (see `quorate endpoint status --cluster`)";
         let (endpoint, leader) = client.leader().await.ok_or_else(|| ClientError::Input(nobody.into()))?;
         let target_id = self.member.resolve(context).await?;
         let request = pb::MoveLeaderRequest { target_id };

@@ -4,8 +4,8 @@ use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
 use serde_json::json;
 
-use super::Context;
 use super::output::with_commas;
+use super::{Context, explain_release};
 
 /// Show which members vote in the default keyspace, or set how many do. The others are observers
 #[derive(Debug, Clone, clap::Args)]
@@ -18,14 +18,15 @@ pub struct Voters {
 impl Voters {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let Some(policy) = self.number else { return list(context).await };
-        context.client.write(&pb::VotersSetRequest { policy: policy.clone() }).await?;
+        let request = pb::VotersSetRequest { policy: policy.clone() };
+        context.client.write(&request).await.map_err(explain_release)?;
         let text = format!("The setting is {policy}; `quorate voters` shows which members vote\n");
         context.output.show(&json!({ "policy": policy }), text)
     }
 }
 
 async fn list(context: &Context) -> Result<(), ClientError> {
-    let answer = context.client.read(&pb::VotersGetRequest {}).await?;
+    let answer = context.client.read(&pb::VotersGetRequest {}).await.map_err(explain_release)?;
     let pb::VotersGetResponse { policy, wanted, members } = &answer;
     let in_json =
         |it: &pb::MemberRole| json!({ "id": it.id, "name": it.name, "zone": it.zone, "role": it.role });
