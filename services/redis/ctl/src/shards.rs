@@ -147,13 +147,17 @@ pub(super) async fn reset_lost(context: &Context, name: &str) -> Result<(), Clie
     context.output.show(&json!({ "shards": objects }), text)
 }
 
-/// Returns the lines of a recovery's plan about the shards of caches. `is_lost` tells by the name of a group
+/// Returns the lines of a recovery's plan about what caches have lost. `is_lost` tells by the name of a group
 /// whether it has no replica left, and is `None` if it is not affected.
 pub fn lost_slots(caches: &[pb::Cache], is_lost: &dyn Fn(&str) -> Option<bool>) -> Vec<String> {
     let mut lines = Vec::new();
-    for pb::Cache { name, shards, .. } in caches.iter().filter(|cache| !cache.shards.is_empty()) {
-        if shards.iter().all(|shard| is_lost(&shard.name) == Some(true)) {
-            lines.push(format!("The cache {name} is lost as a whole"));
+    for pb::Cache { name, shards, .. } in caches {
+        // A plain cache lists no shards.
+        if is_lost(name) == Some(true) && shards.iter().all(|shard| is_lost(&shard.name) == Some(true)) {
+            lines.push(format!(
+                "The cache {name} is lost as a whole. After the recovery, `quorate cache delete` frees its \
+                 name and port"
+            ));
             continue;
         }
         for shard in shards {

@@ -198,7 +198,8 @@ mod long {
         let left = (at + 1) % 3;
         cluster.kill(at);
         cluster.await_write(&[left]);
-        cluster.retry(&[left], &["recover", &format!("m{at}"), "--apply"], TIMEOUT);
+        let plan = cluster.retry(&[left], &["recover", &format!("m{at}"), "--apply"], TIMEOUT);
+        assert!(plan.contains("cache reset-lost jobs") && !plan.contains("cache delete"), "{plan}");
         assert_eq!(json(&cluster, left, "cache reset-lost jobs")["shards"][0]["slots"], lost["slots"]);
 
         let kept = (300 - lost["keys"].as_u64().expect("a count")).to_string();

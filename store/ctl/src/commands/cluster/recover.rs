@@ -142,11 +142,6 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
         lines.push("Every keyspace, bucket, cache, shard and volume has a majority".into());
     }
     lines.extend(of_topics(plan).into_iter().map(String::from));
-    if with_fate(plan, Fate::Lost).any(|group| group.kind == "cache" && !group.name.contains('.')) {
-        lines.push(
-            "After the recovery, `quorate cache delete` frees the name and port of a lost cache".into(),
-        );
-    }
     lines
 }
 
