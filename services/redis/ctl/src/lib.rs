@@ -207,6 +207,7 @@ async fn set(
     }
     let cache = find(context, name).await?;
     let id = cache.id;
+    let has_further_shards = cache.shards.len() > 1;
     let before = cache.settings.unwrap_or_default();
     let wanted = settings.over(before);
     check_change(name, before, wanted)?;
@@ -230,6 +231,9 @@ async fn set(
         }
     })?;
     done(context, "changed", cache, password)?;
+    if has_further_shards && sets_password {
+        shards::warn_of_outdated(context, id).await;
+    }
     if unlock {
         let words = ["ACL", "SETUSER", "default", "on", "allkeys", "allchannels", "allcommands"];
         reply(&context.client.write(&request(id, &words)).await?)?;

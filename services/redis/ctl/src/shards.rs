@@ -8,7 +8,7 @@ use quorate_client::ClientError;
 use quorate_resp::Frame;
 use serde_json::json;
 
-use super::{find, reply, request};
+use super::{all, find, reply, request};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -70,6 +70,18 @@ pub(super) async fn check(
         ));
     }
     Ok(())
+}
+
+/// Names the shards that a change of the password cannot have reached.
+pub(super) async fn warn_of_outdated(context: &Context, id: u32) {
+    let cache = all(context, true).await.unwrap_or_default().into_iter().find(|cache| cache.id == id);
+    for shard in cache.iter().flat_map(|cache| cache.shards.iter().skip(1)).filter(|it| it.leader == 0) {
+        eprintln!(
+            "quorate: the shard {} has no leader, so it keeps the old password until it has caught up \
+             with the first shard",
+            shard.name
+        );
+    }
 }
 
 /// Returns ranges of slots as in `0-99,200`.

@@ -216,6 +216,20 @@ mod long {
     }
 
     #[test]
+    fn a_new_password_warns_of_a_shard_that_is_down() {
+        let mut cluster = start(setup(3).at_highest_level(), "--shards 3 --replicas 1");
+        let down = shards(&cluster).remove(1);
+        let id = |at| u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id");
+        let at = (0..3).find(|at| down["replicas"][0] == id(*at)).expect("a member");
+        let left = [(at + 1) % 3];
+        cluster.kill(at);
+        cluster.await_write(&left);
+        let output = cluster.run(&left, &["cache", "set", "jobs", "--new-password", "--command-timeout=30s"]);
+        let warnings = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && warnings.contains("jobs.2 has no leader"), "{output:?}");
+    }
+
+    #[test]
     fn a_cache_of_twice_a_members_memory_survives_the_loss_of_a_zone() {
         const BYTES: usize = 4000;
         const KEYS: usize = 2 * (32 << 20) / BYTES + 1;
