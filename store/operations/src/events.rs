@@ -87,6 +87,7 @@ impl Observations {
         }
         let moved = directory.iter().filter(|(name, now)| {
             before.get(name).is_some_and(|it| it.id == now.id && it.replicas != now.replicas)
+                && !now.replicas.is_empty()
         });
         let moves = Vec::from_iter(moved.map(|(name, entry)| {
             format!(
