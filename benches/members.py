@@ -3,7 +3,8 @@
 
     benches/members.py --valkey FOLDER [--members 3 9 24] [LOAD ...]
 
-Each load has a fixed rate, well below what the machine can take, and goes to all members. Prints a Markdown table.
+Each load has a fixed rate and goes to all members. The rates must leave the machine idle time, because the members of a
+saturated machine only divide its cores among them. Prints a Markdown table.
 Needs kcat and the example s3-load. Listens on loopback only, and ends what it has started.
 """
 
@@ -35,15 +36,17 @@ from proof.clients.processes import (
 )
 from proof.clients.s3.servers import Quorate
 
-SETS_PER_SECOND = 2000
-RECORDS_PER_SECOND = 5000
+SETS_PER_SECOND = 700
+RECORDS_PER_SECOND = 3000
 RECORD_BYTES = 1000
 PARTITIONS = 72
 OBJECTS_PER_SECOND = 30
 OBJECT_BYTES = 1 << 20
+LARGE_OBJECTS_PER_SECOND = 12
+LARGE_OBJECT_BYTES = 4 << 20
 KEYSPACES = 30
-PUTS_PER_SECOND = 900
-DEFAULT_PUTS_PER_SECOND = 200
+PUTS_PER_SECOND = 450
+DEFAULT_PUTS_PER_SECOND = 50
 
 # A multiple of each size that is measured, so that all members get as many.
 CLIENTS = 72
@@ -103,8 +106,14 @@ class Cluster(Quorate):
                 producer.stdin.write(b"%d:%s\n" % (number, value))
         require(producer.returncode == 0, "kcat has not delivered all records")
 
+    def put_objects(self, size: int, rate: int, seconds: int) -> None:
+        self.load("put", len(self.commands), size, rate * seconds, 3600, rate)
+
     def objects(self, seconds: int) -> None:
-        self.load("put", len(self.commands), OBJECT_BYTES, OBJECTS_PER_SECOND * seconds, 3600, OBJECTS_PER_SECOND)
+        self.put_objects(OBJECT_BYTES, OBJECTS_PER_SECOND, seconds)
+
+    def large_objects(self, seconds: int) -> None:
+        self.put_objects(LARGE_OBJECT_BYTES, LARGE_OBJECTS_PER_SECOND, seconds)
 
     def put_keys(self, keyspace: str, rate: int, seconds: int) -> None:
         members = len(self.commands)
@@ -136,7 +145,8 @@ class Cluster(Quorate):
 
 
 LOADS: dict[str, Callable[[Cluster, int], None]] = {
-    load.__name__: load for load in (Cluster.idle, Cluster.cache, Cluster.keyspaces, Cluster.default, Cluster.objects, Cluster.topic)
+    load.__name__: load
+    for load in (Cluster.idle, Cluster.cache, Cluster.keyspaces, Cluster.default, Cluster.objects, Cluster.large_objects, Cluster.topic)
 }
 
 

@@ -129,7 +129,8 @@ ROWS = {
     "members": [
         *busiest("cache", "a sharded cache"),
         *busiest("topic", "a topic"),
-        *busiest("objects", "objects"),
+        *busiest("objects", "objects of 1 MiB"),
+        *busiest("large_objects", "objects of 4 MiB"),
         *busiest("keyspaces", "30 keyspaces"),
     ],
     "s3": [

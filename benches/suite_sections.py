@@ -168,8 +168,8 @@ def scale(run: Run) -> None:
 def cluster_sizes(run: Run) -> None:
     for side, size in (THEIRS, 3), (OURS, 9):
         with members.Cluster(run.options.program, size, run.options.valkey) as cluster:
-            for load in "cache", "keyspaces", "objects", "topic":
-                for percents in members.rounds(cluster, load, len(run.rounds()), run.size(10, 1)):
+            for load in "cache", "keyspaces", "objects", "large_objects", "topic":
+                for percents in members.rounds(cluster, load, len(run.rounds()), run.size(6, 1)):
                     run.record(side, load, busiest=max(percents), total=sum(percents))
 
 
