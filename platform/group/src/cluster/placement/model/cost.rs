@@ -55,6 +55,12 @@ impl Cost {
         self.terms().sum()
     }
 
+    /// Keeps only the losses in the terms of load. A move for counts or bytes can change the leaders that
+    /// follow from the placement, so its gain in load may not occur, and the opposite move may promise one.
+    pub fn without_load_gains(self) -> Cost {
+        Cost { loads: self.loads.map(|term| term.max(0.0)), ..self }
+    }
+
     pub fn is_worthwhile(self) -> bool {
         self.terms().map(|term| term.max(2.0 * term)).sum::<f64>() < -EPSILON
     }

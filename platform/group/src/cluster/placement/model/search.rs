@@ -176,7 +176,7 @@ impl Model<'_> {
             let is_chosen = || self.situation.directory.balancing().leaders.contains_key(&group.entry.id);
             let leader = (group.leader == Some(from) && is_chosen()).then_some(to);
             let step = Step { group: at, from: Some(from), to: Some(to), leader };
-            let cost = Some(self.cost(step)).filter(|cost| cost.is_worthwhile())?;
+            let cost = Some(self.cost(step).without_load_gains()).filter(|cost| cost.is_worthwhile())?;
             let bytes = group.bytes as f64;
             let narrowing = fill_gap - (source.fill_with(-bytes) - target.fill_with(bytes));
             let is_fitting = bytes >= MIN_SIZE * self.means.replica_bytes && is_narrowed(fill_gap, narrowing);
