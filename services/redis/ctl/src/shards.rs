@@ -74,7 +74,10 @@ pub(super) async fn check(
 
 /// Names the shards that a change of the password cannot have reached.
 pub(super) async fn warn_of_outdated(context: &Context, id: u32) {
-    let cache = all(context, true).await.unwrap_or_default().into_iter().find(|cache| cache.id == id);
+    let cache = match all(context, true).await {
+        Ok(caches) => caches.into_iter().find(|cache| cache.id == id),
+        Err(error) => return eprintln!("quorate: some shards may still have the old password: {error}"),
+    };
     for shard in cache.iter().flat_map(|cache| cache.shards.iter().skip(1)).filter(|it| it.leader == 0) {
         eprintln!(
             "quorate: the shard {} has no leader, so it keeps the old password until it has caught up \
