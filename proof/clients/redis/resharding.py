@@ -70,6 +70,8 @@ class Check(contextlib.ExitStack):
 
     def record(self, lines: Iterable[str]) -> None:
         for line in lines:
+            if not line.endswith("\n"):
+                break  # The client was killed while it wrote this line.
             setup, tag, number, microseconds = line.split()
             value = int(number)
             tally = self.tallies[setup]
