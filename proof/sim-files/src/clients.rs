@@ -463,9 +463,7 @@ impl World {
             Fault::BlocksUnreadable | Fault::BlocksReadOnly | Fault::BlocksFull => is_one_of_three,
             fault => is_masked(fault),
         };
-        // Runs with topics are exempt: they send bursts of proposals to the first group, and these proposals
-        // can time out if the network reorders them.
-        !self.settings.store.has_topics && self.faults_so_far().all(is_harmless)
+        self.faults_so_far().all(is_harmless)
     }
 
     /// Checks the clients' history, once no command is in flight. The buckets' logs tell which of the

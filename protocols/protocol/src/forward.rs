@@ -8,6 +8,8 @@
 //!   or when no acknowledgement comes for some heartbeat intervals.
 //! * The leader takes (that is, proposes) the messages of a stream in order and without gaps, so it takes
 //!   each only once. It acknowledges them together, once per heartbeat interval.
+//! * The leader buffers a message that arrives out of order, for a short time. Otherwise a network that
+//!   reorders would let only a few messages through with each retransmission.
 //! * A node leads a round at most once. When its leadership has ended, it can take no more messages, but it
 //!   still knows the last message that it took from each stream. The sender resends its oldest unacknowledged
 //!   message, and the former leader replies with the number of that last message. The sender then forwards
@@ -41,6 +43,9 @@ const RETRY_MESSAGES: usize = 8;
 /// After this many election timeouts, a forwarded message's proposals are no longer resent: their client has
 /// given up.
 const MAX_AGE_ELECTIONS: u32 = 6;
+
+/// A leader buffers at most this many messages that have arrived out of order, from all senders together.
+const MAX_BUFFERED_MESSAGES: usize = 256;
 
 /// Identifies a `Forward` message, in which a follower passes proposals to the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -252,6 +257,16 @@ pub struct TakenForwards {
     round: u64,
     /// The progress of each stream of forwarded proposals, by sender and stream id.
     streams: BTreeMap<(NodeId, u64), Taken>,
+    /// The messages that wait for an earlier one, by sender, stream id and number.
+    buffered: BTreeMap<(NodeId, u64, u64), Buffered>,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Buffered {
+    proposals: Vec<Bytes>,
+    bytes: usize,
+    /// Heartbeat intervals since the message arrived.
+    age: u32,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -267,8 +282,13 @@ impl TakenForwards {
     /// Records that this node leads `round`.
     pub fn lead(&mut self, round: u64) {
         if self.round != round {
-            *self = TakenForwards { round, streams: BTreeMap::new() };
+            *self = TakenForwards { round, ..TakenForwards::default() };
         }
+    }
+
+    /// Frees the messages that have arrived out of order, when this node no longer leads.
+    pub fn step_down(&mut self) {
+        self.buffered.clear();
     }
 
     /// Handles proposals that another node has forwarded. `can_take` is `None` if this node does not lead,
@@ -291,9 +311,24 @@ impl TakenForwards {
             let upto = ForwardId { number: last, ..id };
             return (false, Some(ClientMessage::ForwardReply { upto, is_over: can_take.is_none() }));
         }
-        if can_take == Some(false) || id.number != last + 1 {
+        if can_take == Some(false) {
             return (false, None);
         }
+        if id.number != last + 1 {
+            self.buffer(from, id, proposals, config);
+            return (false, None);
+        }
+        (true, self.take(from, id, proposals, config))
+    }
+
+    /// Records that the next message of a stream is taken. Returns an acknowledgement if one is due now.
+    fn take(
+        &mut self,
+        from: NodeId,
+        id: ForwardId,
+        proposals: &[Bytes],
+        config: &Config,
+    ) -> Option<ClientMessage> {
         let taken = self.streams.entry((from, id.stream)).or_default();
         taken.last = id.number;
         taken.bytes += total_bytes(proposals);
@@ -303,12 +338,56 @@ impl TakenForwards {
         if taken.is_acknowledged {
             taken.bytes = 0;
         }
-        (true, answer)
+        answer
+    }
+
+    /// Like [`Self::receive`], but also takes the buffered messages that follow this one without a gap.
+    /// Returns the proposals that the caller must propose, and the reply to send, if any.
+    pub fn receive_in_order(
+        &mut self,
+        from: NodeId,
+        message: (ForwardId, Vec<Bytes>),
+        can_take: Option<bool>,
+        config: &Config,
+    ) -> (Vec<Bytes>, Option<ClientMessage>) {
+        let (mut id, mut taken) = message;
+        let (is_taken, mut reply) = self.receive(from, id, &taken, can_take, config);
+        if !is_taken {
+            return (Vec::new(), reply);
+        }
+        while let Some((next, proposals)) = self.buffered_after(from, id) {
+            reply = self.take(from, next, &proposals, config).or(reply);
+            taken.extend(proposals);
+            id = next;
+        }
+        (taken, reply)
+    }
+
+    fn buffer(&mut self, from: NodeId, id: ForwardId, proposals: &[Bytes], config: &Config) {
+        let bytes = total_bytes(proposals);
+        let total = bytes + self.buffered.values().map(|message| message.bytes).sum::<usize>();
+        if self.buffered.len() < MAX_BUFFERED_MESSAGES && total <= config.max_uncommitted_bytes / 8 {
+            let message = Buffered { proposals: proposals.to_vec(), bytes, age: 0 };
+            self.buffered.insert((from, id.stream, id.number), message);
+        }
+    }
+
+    /// Removes and returns the message that follows `id` in its stream, if it has arrived out of order.
+    fn buffered_after(&mut self, from: NodeId, id: ForwardId) -> Option<(ForwardId, Vec<Bytes>)> {
+        let number = id.number.checked_add(1)?;
+        let message = self.buffered.remove(&(from, id.stream, number))?;
+        Some((ForwardId { number, ..id }, message.proposals))
     }
 
     /// Returns an acknowledgement for each stream of forwarded proposals that awaits one. The leader calls
     /// this once per heartbeat interval.
     pub fn acknowledge(&mut self) -> Vec<(NodeId, ClientMessage)> {
+        // A gap can be filled long after the clients of the messages behind it have given up. So a buffered
+        // message expires after its sender's next retransmission.
+        self.buffered.retain(|_, message| {
+            message.age += 1;
+            message.age <= RETRY_HEARTBEATS + 1
+        });
         let round = self.round;
         let due = self.streams.iter_mut().filter(|(_, taken)| !taken.is_acknowledged);
         let acknowledge = |(&(from, stream), taken): (&(NodeId, u64), &mut Taken)| {

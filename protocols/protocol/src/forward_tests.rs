@@ -8,6 +8,9 @@ use super::*;
 const LEADER: NodeId = NodeId(1);
 const SENDER: NodeId = NodeId(2);
 
+/// The size of the leader's buffer for messages that arrive out of order.
+const BUFFER_BYTES: usize = 4;
+
 fn config() -> Config {
     Config { max_uncommitted_bytes: 10, ..Config::new(SENDER, vec![LEADER, SENDER, NodeId(3)]) }
 }
@@ -41,10 +44,9 @@ impl Pair {
         let ClientMessage::Forward { id, proposals } = message else {
             panic!("{message:?} forwards nothing")
         };
-        let (is_taken, answer) = self.leader.receive(SENDER, id, &proposals, self.can_take, &config());
-        if is_taken {
-            self.proposed.extend(proposals);
-        }
+        let config = Config { max_uncommitted_bytes: 8 * BUFFER_BYTES, ..config() };
+        let (taken, answer) = self.leader.receive_in_order(SENDER, (id, proposals), self.can_take, &config);
+        self.proposed.extend(taken);
         answer
     }
 
@@ -77,6 +79,43 @@ fn what_a_lost_connection_took_is_sent_again_and_proposed_once_in_order() {
     assert_eq!(acknowledged.len(), 1);
     assert!(pair.answer(acknowledged[0].1.clone()).is_empty());
     assert!(pair.resend().is_empty() && pair.leader.acknowledge().is_empty());
+}
+
+#[test]
+fn reordered_messages_are_proposed_once_in_order_without_a_retransmission() {
+    let mut pair = Pair::new();
+    let messages = ["a", "b", "c", "d"].map(|text| pair.send(text));
+    for at in [3, 1, 1, 0, 2, 1] {
+        pair.receive(messages[at].clone());
+    }
+    assert_eq!(pair.proposed, ["a", "b", "c", "d"]);
+    assert!(pair.leader.buffered.is_empty());
+}
+
+#[test]
+fn a_buffered_message_expires_and_does_not_count_as_taken() {
+    let mut pair = Pair::new();
+    let [first, second, third] = ["a", "b", "c"].map(|text| pair.send(text));
+    pair.receive(second);
+    assert!((0..RETRY_HEARTBEATS + 2).all(|_| pair.leader.acknowledge().is_empty()));
+    pair.receive(third);
+    pair.receive(first.clone());
+    assert_eq!(pair.proposed, ["a"]);
+    pair.can_take = None;
+    let answer = pair.receive(first).expect("it knows");
+    assert_eq!(pair.answer(answer), ["b", "c"]);
+}
+
+#[test]
+fn the_buffer_is_bounded_in_bytes_and_in_messages() {
+    for (text, sent, buffered) in [("x", 8, BUFFER_BYTES), ("", 1000, MAX_BUFFERED_MESSAGES)] {
+        let mut pair = Pair::new();
+        let messages = Vec::from_iter((0..sent).map(|_| pair.send(text)));
+        for message in messages[1..].iter().chain(&messages[..1]) {
+            pair.receive(message.clone());
+        }
+        assert_eq!(pair.proposed.len(), 1 + buffered);
+    }
 }
 
 #[test]

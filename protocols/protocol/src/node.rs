@@ -102,6 +102,8 @@ impl Node {
     pub fn announce<M>(&mut self, role: Role, round: u64, is_transferring: bool, out: &mut Effects<M>) {
         if role == Role::Leader {
             self.taken_forwards.lead(round);
+        } else {
+            self.taken_forwards.step_down();
         }
         let leader = self.leader.filter(|_| !is_transferring);
         if self.announced != (role, round, leader) {
@@ -271,10 +273,10 @@ impl Node {
     ) -> Vec<Bytes> {
         match message {
             ClientMessage::Forward { id, proposals } => {
-                let taken = self.taken_forwards.receive(from, id, &proposals, can_take, &self.config);
-                let (is_taken, answer) = taken;
+                let (taken, answer) =
+                    self.taken_forwards.receive_in_order(from, (id, proposals), can_take, &self.config);
                 out.extend(answer.map(|answer| send(from, (stamp, answer))));
-                if is_taken { proposals } else { Vec::new() }
+                taken
             }
             ClientMessage::ForwardReply { upto, is_over } => self.forwards.answered(from, upto, is_over),
             ClientMessage::ReadIndex { .. } | ClientMessage::ReadIndexReply { .. } => Vec::new(),

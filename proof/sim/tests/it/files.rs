@@ -27,6 +27,16 @@ fn the_first_seeds_violate_no_property() {
     assert_passes(0..10, options(0));
 }
 
+/// In these runs, a follower forwards a burst of proposals over a network that reorders them.
+#[test]
+fn requests_succeed_while_forwarded_proposals_are_reordered() {
+    for seed in [1053, 4873, 5903] {
+        let mut options = options(seed);
+        options.plan.set("files.has_growth=1").expect("settings");
+        assert_eq!(run(&options, None).failure, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn the_same_seed_is_the_same_run() {
     let mut hashes = BTreeSet::new();
