@@ -263,6 +263,24 @@ fn a_burst_moves_nothing() {
 }
 
 #[test]
+fn a_replica_that_has_moved_for_its_load_stays_through_a_pause_of_that_load() {
+    let mut fleet = Fleet::new(0, &[DISK; 2]);
+    let ids = fleet.create(Keyspace, 4, SMALL);
+    for (id, member) in ids.iter().copied().zip([1, 1, 2, 2]) {
+        fleet.change(DirectoryChange::SetReplicas { id, replicas: 1 });
+        fleet.change(DirectoryChange::Pin(Placement { id, replicas: vec![member] }));
+    }
+    fleet.run(1);
+    let first = fleet.directory().iter().map(|(_, it)| it.last_move()).filter(|it| it.id == ids[0]).collect();
+    fleet.change(DirectoryChange::Unpin(first));
+    fleet.loads.extend([(ids[0], BUSY), (ids[1], BUSY)]);
+    assert!((0..30).any(|_| fleet.run(1).iter().any(|it| it.reason == Reason::Load)));
+    fleet.loads.clear();
+    assert_eq!(fleet.run(8), []);
+    assert!(fleet.run(30).iter().map(|it| it.reason).eq([Reason::Count]));
+}
+
+#[test]
 fn a_chosen_leader_has_a_substitute_and_is_forgotten_once_its_group_is_idle() {
     let (mut fleet, ids) = Fleet::with_busy_leader();
     assert!(fleet.settle().iter().map(|it| it.reason).eq([Reason::Load; 2]));

@@ -7,9 +7,9 @@
 //! | bytes | each disk's distance from a band around the mean fill, times its capacity |
 //! | total, leading | each member's distance from a band around the mean load |
 //!
-//! Within the bands only counts matter, and outside them counts soon yield. Every step lowers the sum of all
-//! terms, so with steady measurements no placement recurs. A step must also gain twice as much in some terms
-//! as it loses in the others, so that noise does not make the opposite step worthwhile.
+//! Within the bands only counts matter, and outside them counts soon yield. A step must gain twice as much in
+//! some terms as it loses in the others, so that noise does not make the opposite step worthwhile. Only a
+//! step that chooses the leaders may count a gain in load: see [`Cost::without_load_gains`].
 //!
 //! Leading has a term of its own, since a leader also does work that cannot be attributed to a group, such as
 //! serving the connections of clients.

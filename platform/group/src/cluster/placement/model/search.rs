@@ -111,7 +111,9 @@ impl Model<'_> {
         found: &mut Improvement,
     ) -> bool {
         let mut held = vec![Vec::new(); self.nodes.len()];
-        for (at, group) in self.groups.iter().enumerate().filter(|(_, it)| it.kind == kind && !it.is_fixed) {
+        // A group that has moved for its load must not return as soon as the load pauses.
+        let is_movable = |it: &Group<'_>| it.kind == kind && !it.is_fixed && !limits.is_cooling(it.entry.id);
+        for (at, group) in self.groups.iter().enumerate().filter(|(_, it)| is_movable(it)) {
             group.replicas.iter().for_each(|node| held[*node].push(at));
         }
         for (node, groups) in self.nodes.iter().zip(&mut held) {
