@@ -52,7 +52,14 @@ pub(super) fn fetch(session: &Session, connection: &Connection, cache: &pb::Cach
         let id = next_shard(&before, &missing).ok_or_else(|| quorate_cli::incomplete("map of slots"))?;
         let read = |sink: Sink| fetch_journal(session, connection, id, true, sink);
         let is_removed = || refresh(session, cache).map(|now| now.shards.iter().all(|shard| shard.id != id));
-        let slots = match copy_shard(id, &before, &|| refresh(session, cache), &read, sink) {
+        let warn = |count| {
+            session.warn(format_args!(
+                "the keys of {count} slots of the cache {} may be missing, because their shard does not \
+                 serve them yet, as just after a recovery. Make another backup.",
+                cache.name
+            ));
+        };
+        let slots = match copy_shard(id, &before, &|| refresh(session, cache), &read, &warn, sink) {
             // The end of a resharding removes shards, whose keys are elsewhere by then.
             Err(ClientError::Refused { .. }) if is_removed()? => SlotSet::default(),
             copied => copied?.intersection(&missing),
@@ -82,30 +89,37 @@ fn next_shard(cache: &pb::Cache, missing: &SlotSet) -> Option<u32> {
 }
 
 /// Copies the journal that `read` yields, and returns the slots for which it counts. `list` describes the
-/// cache anew.
+/// cache anew. `warn` gets the number of slots that the journal lacks although none has moved.
 fn copy_shard(
     id: u32,
     before: &pb::Cache,
     list: &dyn Fn() -> Result<pb::Cache>,
     read: &dyn Fn(Sink) -> Result<()>,
+    warn: &dyn Fn(usize),
     sink: Sink,
 ) -> Result<SlotSet> {
     let mut kept = None;
-    let mut scanner: Option<SlotScanner> = None;
+    let mut has_migrated = false;
+    let mut scanner = SlotScanner::default();
     read(&mut |part| {
         if kept.is_none() {
             let after = list()?;
             kept = Some(kept_slots(before, &after, id));
             // The return of a slot takes a new migration.
-            scanner = (after.migrations != before.migrations).then(SlotScanner::default);
+            has_migrated = after.migrations != before.migrations;
         }
-        if let Some(scanner) = &mut scanner {
-            scanner.push(part)?;
-        }
+        scanner.push(part)?;
         archive::write_journal(part, sink)
     })?;
-    let held = scanner.map_or_else(|| Ok(SlotSet::all()), SlotScanner::finish)?;
-    Ok(held.intersection(&kept.unwrap_or_default()))
+    let (held, kept) = (scanner.finish()?, kept.unwrap_or_default());
+    if has_migrated {
+        return Ok(kept.intersection(&held.unwrap_or_default()));
+    }
+    // The directory names no other shard for these slots, and the rest of the cache is still worth having.
+    if let Some(count @ 1..) = held.map(|held| kept.difference(&held).count()) {
+        warn(count);
+    }
+    Ok(kept)
 }
 
 /// Returns the slots that a shard has in both listings.
@@ -203,8 +217,21 @@ mod tests {
         let own = Ownership { version: 5, served: SlotSet::of(0..=39), frozen: SlotSet::of(40..=49) };
         let read = |sink: Sink| journal(OWNERSHIP_KEY, &Writer::whole(&own), sink);
         let after = pb::Cache { migrations: 4, ..cache(2, 100) };
-        let copied = copy_shard(2, &cache(2, 100), &|| Ok(after.clone()), &read, &mut |_| Ok(()));
+        let warn = |_| panic!("the other slots are fetched again");
+        let copied = copy_shard(2, &cache(2, 100), &|| Ok(after.clone()), &read, &warn, &mut |_| Ok(()));
         assert_eq!(copied.expect("a journal"), SlotSet::of(0..=49));
+    }
+
+    #[test]
+    fn a_backup_warns_if_a_shard_lacks_slots_that_the_directory_routes_to_it() {
+        let own = Ownership { version: 5, served: SlotSet::of(0..=39), frozen: SlotSet::default() };
+        let read = |sink: Sink| journal(OWNERSHIP_KEY, &Writer::whole(&own), sink);
+        let warnings = RefCell::new(Vec::new());
+        for listed in [cache(2, 40), cache(2, 100)] {
+            let warn = |count| warnings.borrow_mut().push(count);
+            copy_shard(2, &listed, &|| Ok(listed.clone()), &read, &warn, &mut |_| Ok(())).expect("a journal");
+        }
+        assert_eq!(warnings.into_inner(), [60]);
     }
 
     #[test]

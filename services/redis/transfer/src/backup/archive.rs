@@ -120,8 +120,9 @@ impl SlotScanner {
         self.0.push(bytes).and_then(|()| self.0.discard_keys()).map_err(unreadable)
     }
 
-    pub fn finish(self) -> Result<SlotSet> {
-        Ok(held_slots(&self.0.finish().map_err(unreadable)?).unwrap_or_default())
+    /// Returns `None` if the journal does not record any slots.
+    pub fn finish(self) -> Result<Option<SlotSet>> {
+        Ok(held_slots(&self.0.finish().map_err(unreadable)?))
     }
 }
 
