@@ -1,8 +1,7 @@
 //! The members' disk space, for the balancer and for the guard of drains.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,10 +25,7 @@ impl Cluster {
             None => self.node.config.files_directories(),
         };
         let mut devices = BTreeSet::new();
-        paths.retain(|path| {
-            let found = path.ancestors().chain([Path::new(".")]).find_map(|it| it.metadata().ok());
-            devices.insert(found.map(|it| it.dev()))
-        });
+        paths.retain(|path| devices.insert(quorate_disks::device(path)));
         paths
     }
 

@@ -37,7 +37,7 @@ fn allocated_bytes(folder: &Path) -> u64 {
 /// Identifies the file system of `path`, or of its nearest ancestor that exists, among those of all machines.
 /// The file system's own id would not do: machines that are made from one image have the same.
 fn disk_id(path: &Path) -> Option<u64> {
-    let device = path.ancestors().chain([Path::new(".")]).find_map(|it| fs::metadata(it).ok())?.dev();
+    let device = quorate_disks::device(path)?;
     let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     Some(u128::from_str_radix(&boot_id.trim().replace('-', ""), 16).ok()? as u64 ^ device)
 }
