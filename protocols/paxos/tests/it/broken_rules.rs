@@ -196,8 +196,9 @@ fn leases_without_their_rules_are_caught() {
 mod long {
     use super::*;
 
+    /// A value that has moved to an earlier slot can also be chosen in its original slot.
     #[test]
     fn closing_gaps_is_caught() {
-        Bug::ClosesGaps.fails_chaos(&UNSAFE);
+        Bug::ClosesGaps.fails_chaos(&[&UNSAFE[..], &["is committed twice"]].concat());
     }
 }

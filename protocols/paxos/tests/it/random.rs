@@ -26,6 +26,6 @@ mod long {
 
     #[test]
     fn random_faults_break_nothing_and_service_recovers() {
-        quorate_golden::chaos::check_seeds::<Adapter>(300);
+        quorate_golden::chaos::check_seeds::<Adapter>(1_000);
     }
 }
