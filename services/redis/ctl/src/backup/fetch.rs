@@ -52,14 +52,8 @@ pub(super) fn fetch(session: &Session, connection: &Connection, cache: &pb::Cach
         let id = next_shard(&before, &missing).ok_or_else(|| quorate_cli::incomplete("map of slots"))?;
         let read = |sink: Sink| fetch_journal(session, connection, id, true, sink);
         let is_removed = || refresh(session, cache).map(|now| now.shards.iter().all(|shard| shard.id != id));
-        let warn = |count| {
-            session.warn(format_args!(
-                "the keys of {count} slots of the cache {} may be missing, because their shard does not \
-                 serve them yet, as just after a recovery. Make another backup.",
-                cache.name
-            ));
-        };
-        let slots = match copy_shard(id, &before, &|| refresh(session, cache), &read, &warn, sink) {
+        let unavailable = |message| connection.refused(&Status::unavailable(message));
+        let slots = match copy_shard(id, &before, &|| refresh(session, cache), &read, &unavailable, sink) {
             // The end of a resharding removes shards, whose keys are elsewhere by then.
             Err(ClientError::Refused { .. }) if is_removed()? => SlotSet::default(),
             copied => copied?.intersection(&missing),
@@ -89,13 +83,13 @@ fn next_shard(cache: &pb::Cache, missing: &SlotSet) -> Option<u32> {
 }
 
 /// Copies the journal that `read` yields, and returns the slots for which it counts. `list` describes the
-/// cache anew. `warn` gets the number of slots that the journal lacks although none has moved.
+/// cache anew. `unavailable` makes an error after which the caller retries.
 fn copy_shard(
     id: u32,
     before: &pb::Cache,
     list: &dyn Fn() -> Result<pb::Cache>,
     read: &dyn Fn(Sink) -> Result<()>,
-    warn: &dyn Fn(usize),
+    unavailable: &dyn Fn(String) -> ClientError,
     sink: Sink,
 ) -> Result<SlotSet> {
     let mut kept = None;
@@ -115,9 +109,12 @@ fn copy_shard(
     if has_migrated {
         return Ok(kept.intersection(&held.unwrap_or_default()));
     }
-    // The directory names no other shard for these slots, and the rest of the cache is still worth having.
+    // A journal that records no slots is of a new shard, which has no keys yet.
     if let Some(count @ 1..) = held.map(|held| kept.difference(&held).count()) {
-        warn(count);
+        return Err(unavailable(format!(
+            "a shard of the cache {} does not serve {count} of its slots yet, as just after a recovery",
+            before.name
+        )));
     }
     Ok(kept)
 }
@@ -217,21 +214,20 @@ mod tests {
         let own = Ownership { version: 5, served: SlotSet::of(0..=39), frozen: SlotSet::of(40..=49) };
         let read = |sink: Sink| journal(OWNERSHIP_KEY, &Writer::whole(&own), sink);
         let after = pb::Cache { migrations: 4, ..cache(2, 100) };
-        let warn = |_| panic!("the other slots are fetched again");
-        let copied = copy_shard(2, &cache(2, 100), &|| Ok(after.clone()), &read, &warn, &mut |_| Ok(()));
+        let copied =
+            copy_shard(2, &cache(2, 100), &|| Ok(after.clone()), &read, &ClientError::Input, &mut |_| Ok(()));
         assert_eq!(copied.expect("a journal"), SlotSet::of(0..=49));
     }
 
     #[test]
-    fn a_backup_warns_if_a_shard_lacks_slots_that_the_directory_routes_to_it() {
+    fn a_backup_fails_if_a_shard_lacks_slots_that_the_directory_routes_to_it() {
         let own = Ownership { version: 5, served: SlotSet::of(0..=39), frozen: SlotSet::default() };
         let read = |sink: Sink| journal(OWNERSHIP_KEY, &Writer::whole(&own), sink);
-        let warnings = RefCell::new(Vec::new());
-        for listed in [cache(2, 40), cache(2, 100)] {
-            let warn = |count| warnings.borrow_mut().push(count);
-            copy_shard(2, &listed, &|| Ok(listed.clone()), &read, &warn, &mut |_| Ok(())).expect("a journal");
-        }
-        assert_eq!(warnings.into_inner(), [60]);
+        let [whole, lacking] = [cache(2, 40), cache(2, 100)].map(|listed| {
+            copy_shard(2, &listed, &|| Ok(listed.clone()), &read, &ClientError::Input, &mut |_| Ok(()))
+        });
+        assert_eq!(whole.expect("a journal"), own.served);
+        assert!(lacking.expect_err("incomplete").to_string().contains("does not serve 60 of its slots"));
     }
 
     #[test]
