@@ -166,7 +166,7 @@ pub(super) async fn reset_lost(context: &Context, name: &str) -> Result<(), Clie
 /// whether it has no replica left, and is `None` if it is not affected.
 pub fn lost_slots(caches: &[pb::Cache], is_lost: &dyn Fn(&str) -> Option<bool>) -> Vec<String> {
     let mut lines = Vec::new();
-    for pb::Cache { name, shards, .. } in caches {
+    for pb::Cache { name, shards, migrations, .. } in caches {
         // A plain cache lists no shards.
         if is_lost(name) == Some(true) && shards.iter().all(|shard| is_lost(&shard.name) == Some(true)) {
             lines.push(format!(
@@ -183,6 +183,26 @@ pub fn lost_slots(caches: &[pb::Cache], is_lost: &dyn Fn(&str) -> Option<bool>) 
                 false => format!("Slots of the cache {name} that may lack their last writes: {slots}"),
             }));
         }
+        if *migrations > 0 && shards.iter().any(|shard| is_lost(&shard.name) == Some(false)) {
+            lines.push(format!(
+                "The cache {name} has been resharded. If a surviving replica has missed that, the slots that \
+                 moved to its shard lose all their keys, also old ones"
+            ));
+        }
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_after_a_resharding_warns_that_old_keys_can_be_lost() {
+        let warns = |(migrations, is_lost)| {
+            let cache = pb::Cache { migrations, shards: vec![Default::default()], ..Default::default() };
+            lost_slots(&[cache], &|_| is_lost).concat().contains("lose all their keys")
+        };
+        assert_eq!([(1, Some(false)), (0, Some(false)), (1, None)].map(warns), [true, false, false]);
+    }
 }
