@@ -105,7 +105,8 @@ fn copy_shard(
         scanner.push(part)?;
         archive::write_journal(part, sink)
     })?;
-    let (held, kept) = (scanner.finish()?, kept.unwrap_or_default());
+    let held = scanner.finish()?;
+    let kept = kept.unwrap_or_default();
     if has_migrated {
         return Ok(kept.intersection(&held.unwrap_or_default()));
     }
