@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use quorate_api::ApiError;
 use quorate_api::duration::parse_duration;
 use quorate_api::proto::quorate as pb;
 use quorate_client::{Client, ClientError, Endpoint};
@@ -52,7 +53,11 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
 
 fn is_temporary(error: &(dyn std::error::Error + 'static)) -> bool {
     match error.downcast_ref() {
-        Some(ClientError::Refused { code, .. }) => matches!(code, Code::Unavailable | Code::DeadlineExceeded),
+        // A token can name a member that has just joined, and is still a learner.
+        Some(refused @ ClientError::Refused { code, .. }) => {
+            matches!(code, Code::Unavailable | Code::DeadlineExceeded)
+                || refused.says(ApiError::NotSupportedForLearner.text())
+        }
         Some(ClientError::Io { error, .. }) => error.kind() == ErrorKind::NotFound,
         Some(ClientError::Unreachable(_) | ClientError::Unknown(_)) => true,
         _ => false,
@@ -98,13 +103,14 @@ impl Join {
 
     async fn persist(&self, request: pb::JoinRequest) -> Result<pb::JoinResponse> {
         let begun = Instant::now();
-        let mut has_told = false;
+        let mut attempt = 0;
         loop {
-            match self.ask(request.clone()).await {
+            match self.ask(request.clone(), attempt).await {
                 Err(error) if is_temporary(&*error) && begun.elapsed() < self.wait => {
-                    if !std::mem::replace(&mut has_told, true) {
+                    if attempt == 0 {
                         eprintln!("quorate join: waiting up to {:?} (--wait): {error}", self.wait);
                     }
+                    attempt += 1;
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 result => return result,
@@ -112,9 +118,11 @@ impl Join {
         }
     }
 
-    async fn ask(&self, request: pb::JoinRequest) -> Result<pb::JoinResponse> {
+    /// Each attempt begins at another member, because a learner may take long to catch up.
+    async fn ask(&self, request: pb::JoinRequest, attempt: usize) -> Result<pb::JoinResponse> {
         let token = self.token()?;
-        let endpoints = token.endpoints.iter().map(|it| format!("https://{it}").parse());
+        let endpoints = token.endpoints.iter().cycle().skip(attempt).take(token.endpoints.len());
+        let endpoints = endpoints.map(|it| format!("https://{it}").parse());
         let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, String>>()?;
         let unverified = Client::for_endpoints(endpoints.clone(), None, CALL_TIMEOUT);
         let chain = unverified.read(&pb::AuthorityGetRequest {}).await?.certificate;
@@ -149,5 +157,20 @@ impl Join {
             }
             (token, _) => Ok(token?),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_refusal_of_a_learner_is_retried_unlike_other_failed_preconditions() {
+        let is_retried = |message: &str| {
+            let code = Code::FailedPrecondition;
+            is_temporary(&ClientError::Refused { endpoint: String::new(), code, message: message.into() })
+        };
+        assert!(is_retried("etcdserver: rpc not supported for learner"));
+        assert!(!is_retried("etcdserver: Peer URLs already exists"));
     }
 }
