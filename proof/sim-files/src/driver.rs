@@ -130,6 +130,7 @@ impl FilesWorld {
         let sim = self.sim.clone();
         match notice {
             Notice::View(view) => self.follow(id, &view),
+            Notice::Snapshot(group) => sim.world().observe_snapshot(group, id),
             Notice::Ended { power } => sim.with(|world| {
                 if world.members.contains_key(&id) {
                     world.crash(id, power);

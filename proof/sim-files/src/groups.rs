@@ -8,6 +8,7 @@ use quorate_files::{
     Answer, Candidate, Command, Condition, Delete, Error, List, Operation, Outcome, Proposal, Query,
     VersionId, bucket,
 };
+use quorate_group::FIRST_GROUP;
 use quorate_kv::{self as kv, GroupKind, MemoryStorage, State};
 
 use super::executor::channel;
@@ -236,12 +237,17 @@ impl Sim {
 
     /// Proposes a change of the directory, without retries.
     pub async fn change_directory(&self, member: u64, change: kv::DirectoryChange) -> Result<(), Error> {
-        match self.ask_first(member, Request::Write(kv::Command::Keyspace(change))).await {
+        let sent = Sent { origin: member, group: FIRST_GROUP, stamp: self.world().next_stamp() };
+        let result = match self.ask_first(member, Request::Write(kv::Command::Keyspace(change))).await {
             Some(Reply::Applied { outcome: Ok(_), .. }) => Ok(()),
             Some(Reply::Applied { outcome: Err(kv::Error::KeyspaceExists), .. }) => Err(Error::BucketExists),
             Some(Reply::Applied { .. } | Reply::Refused) => Err(Error::Unavailable),
             _ => Err(Error::OutcomeUnknown),
+        };
+        if result == Err(Error::OutcomeUnknown) {
+            self.world().end_command(sent, &result);
         }
+        result
     }
 
     /// Proposes a command to a bucket, without retries.

@@ -52,9 +52,9 @@
 //! For the property Available, the object store must tolerate moves, flipped bits, duplicated or reordered
 //! messages, a lagging directory, wrong clocks, and a single disk that is unreadable, read-only or full. A
 //! request may still fail in three cases. First, a volume moves back to a member that is still handing over
-//! the volume's blocks. Second, a replica takes the request's command, and then leaves its group or stops.
-//! Third, the request's bucket is closed. Available also demands that a member starts whatever state its disk
-//! is in, and can read from a disk that is full or read-only.
+//! the volume's blocks. Second, a replica takes the request's command, and then leaves its group, stops or
+//! installs a snapshot. Third, the request's bucket is closed. Available also demands that a member starts
+//! whatever state its disk is in, and can read from a disk that is full or read-only.
 #![forbid(unsafe_code)]
 
 mod clients;

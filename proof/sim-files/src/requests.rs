@@ -19,7 +19,7 @@ pub struct Progress {
     generations: BTreeMap<BlockId, BTreeSet<u64>>,
 }
 
-/// A command that was given to the replica of the bucket `group` at the member `origin`.
+/// A command that was given to the replica of `group` at the member `origin`.
 #[derive(Clone, Copy, Debug)]
 pub struct Sent {
     pub origin: u64,
@@ -51,11 +51,17 @@ impl World {
         }
     }
 
+    pub fn observe_snapshot(&mut self, group: u32, member: u64) {
+        self.snapshot_at.insert((group, member), self.next_stamp());
+    }
+
     /// Returns true if the replica that accepted a command may never learn the command's outcome. That is so
-    /// if the replica has since stopped or left its group, or if the bucket is closed.
+    /// if the replica has since installed a snapshot, stopped or left its group, or if the bucket is closed.
     pub fn may_stay_undecided(&self, Sent { origin, group, stamp }: Sent) -> bool {
         let has_left = self.absent_until.get(&(group, origin)).is_some_and(|until| *until > stamp);
         let has_ended = self.ended_at.get(&(group, origin)).is_some_and(|at| *at > stamp);
-        has_left || has_ended || self.buckets[&group].open_since.is_none()
+        let has_skipped = self.snapshot_at.get(&(group, origin)).is_some_and(|at| *at > stamp);
+        has_skipped
+            || self.buckets.get(&group).is_some_and(|it| has_left || has_ended || it.open_since.is_none())
     }
 }

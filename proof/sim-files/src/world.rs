@@ -194,6 +194,8 @@ pub struct World {
     /// The logical timestamp at which a replica last stopped with a command in progress, by bucket and
     /// member.
     pub ended_at: BTreeMap<(u32, u64), u64>,
+    /// The logical timestamp at which a replica last installed a snapshot, by group and member.
+    pub snapshot_at: BTreeMap<(u32, u64), u64>,
     /// The numbers of the `Execute` calls that have arrived. Duplicates are dropped, since a real connection
     /// never delivers a call twice.
     pub delivered: BTreeSet<u64>,
@@ -248,6 +250,11 @@ impl World {
     pub fn stamp(&mut self) -> u64 {
         self.stamp += 1;
         self.stamp
+    }
+
+    /// Returns the timestamp that the next call of [`stamp`](Self::stamp) will give.
+    pub fn next_stamp(&self) -> u64 {
+        self.stamp + 1
     }
 
     /// Returns the true time (as opposed to a member's clock), in milliseconds since 1970.
@@ -366,6 +373,7 @@ impl Sim {
             requests: BTreeMap::new(),
             absent_until: BTreeMap::new(),
             ended_at: BTreeMap::new(),
+            snapshot_at: BTreeMap::new(),
             delivered: BTreeSet::new(),
             views: Vec::new(),
             buckets: BTreeMap::new(),

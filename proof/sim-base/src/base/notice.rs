@@ -28,6 +28,8 @@ pub enum Notice {
     },
     /// The node has restored the state of the first group, or has applied an entry to it.
     View(View),
+    /// The node installs a snapshot of a group, and so skips the entries that it covers.
+    Snapshot(GroupId),
     Role {
         group: GroupId,
         is_leader: bool,

@@ -335,6 +335,7 @@ impl Replica {
         roles.chain([Work::Restore(storage)]).for_each(|work| self.service.work(work, cx));
         self.since_checkpoint = 0;
         self.compare_state(cx);
+        cx.env.notify(cx.process.place, || Notice::Snapshot(cx.group));
         cx.env.image_installed(cx.process.place, cx.process.life);
     }
 }

@@ -37,6 +37,14 @@ fn requests_succeed_while_forwarded_proposals_are_reordered() {
     }
 }
 
+/// The leader retains one entry, so a follower gets a snapshot that covers its own proposal.
+#[test]
+fn a_write_that_its_replica_skips_with_a_snapshot_may_stay_undecided() {
+    let report = run(&options(2_019_040_290), None);
+    assert_eq!(report.failure, None);
+    assert!(report.stats.files.contains_key("writes left undecided"));
+}
+
 #[test]
 fn the_same_seed_is_the_same_run() {
     let mut hashes = BTreeSet::new();
