@@ -91,12 +91,25 @@ impl Target {
             && self.membership(present).tolerance(answers).is_none();
         match new.iter().all(|node| has_caught_up(status, *node)) {
             true if would_stall => present.clone(),
+            true if self.leaves_no_successor(status) => {
+                let voters = self.members.voters().nodes().iter().copied().chain([status.id]);
+                with_quorum_of(Membership::new(voters, self.members.nodes()), present)
+            }
             true => self.membership(present),
             false => {
                 let voters = present.voters().nodes().iter().copied();
                 with_quorum_of(Membership::new(voters, self.members.nodes()), present)
             }
         }
+    }
+
+    /// Returns true if all voters are replaced at once. The leader then keeps its vote for one more step,
+    /// since it can transfer its leadership only to a voter.
+    fn leaves_no_successor(&self, status: &Status) -> bool {
+        let voters = self.members.voters().nodes();
+        status.membership.is_voter(status.id)
+            && !voters.is_empty()
+            && !voters.iter().any(|node| status.membership.is_voter(*node))
     }
 
     /// Returns true if a joining member that is to stay a learner has not caught up yet.
@@ -178,6 +191,16 @@ pub(crate) mod tests {
             members(&[2, 3], &[]),
             "nobody has to learn"
         );
+    }
+
+    #[test]
+    fn a_leader_keeps_its_vote_until_a_successor_has_one() {
+        let all_new = target(&[4, 5, 6]);
+        let mut status = leader(&[4, 5, 6], &[500; 5]);
+        status.membership = all_new.next_membership(&status);
+        assert_eq!(status.membership, members(&[1, 4, 5, 6], &[]));
+        assert!(all_new.successor(&status.membership, &status.peers).is_some());
+        assert_eq!(all_new.next_membership(&status), all_new.members);
     }
 
     #[test]
