@@ -64,6 +64,10 @@ fn is_temporary(error: &(dyn std::error::Error + 'static)) -> bool {
     }
 }
 
+fn is_temporary_refusal(error: &(dyn std::error::Error + 'static)) -> bool {
+    is_temporary(error) && matches!(error.downcast_ref(), Some(ClientError::Refused { .. }))
+}
+
 impl Join {
     pub fn main(self) -> u8 {
         self.machine.run("join", self.replace_lost_disk, || self.set_up())
@@ -112,6 +116,12 @@ impl Join {
                     }
                     attempt += 1;
                     tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+                // However short the wait, a member's refusal does not speak for the others.
+                Err(error)
+                    if is_temporary_refusal(&*error) && attempt + 1 < self.token()?.endpoints.len() =>
+                {
+                    attempt += 1;
                 }
                 result => return result,
             }
