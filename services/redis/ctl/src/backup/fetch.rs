@@ -110,7 +110,9 @@ fn copy_shard(
     if has_migrated {
         return Ok(kept.intersection(&held.unwrap_or_default()));
     }
-    // A journal that records no slots is of a new shard, which has no keys yet.
+    // A journal that records no slots is of a new shard. That has no keys yet, unless a migration has brought
+    // some and a recovery has lost them.
+    let held = held.or_else(|| (before.migrations > 0).then(SlotSet::default));
     if let Some(count @ 1..) = held.map(|held| kept.difference(&held).count()) {
         return Err(unavailable(format!(
             "a shard of the cache {} does not serve {count} of its slots yet, as just after a recovery",
@@ -229,6 +231,17 @@ mod tests {
         });
         assert_eq!(whole.expect("a journal"), own.served);
         assert!(lacking.expect_err("incomplete").to_string().contains("does not serve 60 of its slots"));
+    }
+
+    #[test]
+    fn a_shard_without_a_record_of_slots_passes_for_new_only_before_any_migration() {
+        let read = |sink: Sink| journal(b"other", b"", sink);
+        let [new, recovered] = [0, 1].map(|migrations| {
+            let listed = pb::Cache { migrations, ..cache(2, 40) };
+            copy_shard(2, &listed, &|| Ok(listed.clone()), &read, &ClientError::Input, &mut |_| Ok(()))
+        });
+        assert_eq!(new.expect("a journal"), SlotSet::of(0..=39));
+        assert!(recovered.expect_err("incomplete").to_string().contains("does not serve 40 of its slots"));
     }
 
     #[test]
