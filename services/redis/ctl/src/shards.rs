@@ -186,7 +186,8 @@ pub fn lost_slots(caches: &[pb::Cache], is_lost: &dyn Fn(&str) -> Option<bool>) 
         if *migrations > 0 && shards.iter().any(|shard| is_lost(&shard.name) == Some(false)) {
             lines.push(format!(
                 "The cache {name} has been resharded. If a surviving replica has missed that, the slots that \
-                 moved to its shard lose all their keys, also old ones"
+                 moved to its shard lose all their keys, also old ones. So keep the backups from before, and do \
+                 not prune them: `quorate restore DIR --run RUN --only cache/{name} --as NAME` brings one back"
             ));
         }
     }
