@@ -35,6 +35,19 @@ pub fn is_forced<T>(request: &Request<T>) -> bool {
     request.metadata().get(FORCE).is_some_and(|value| value == "true")
 }
 
+/// Names the members whose absence has caused a refusal.
+fn absent_names(survey: &Survey, groups: &[Health]) -> String {
+    // For a volume, `absent` also lists members that answer but have not counted their blocks yet. They
+    // are not the cause of the refusal, so do not name them.
+    let is_cause = |group: &Health, id: &u64| group.kind.has_consensus() || !survey.answers.contains_key(id);
+    let causes = groups.iter().flat_map(|group| group.absent.iter().filter(move |id| is_cause(group, id)));
+    let absent: BTreeSet<String> = causes.map(|id| survey.members.name_of(*id)).collect();
+    match absent.is_empty() {
+        true => "some members".to_owned(),
+        false => Vec::from_iter(absent).join(", "),
+    }
+}
+
 /// Describes the broken links and the dropouts among the replicas of these groups.
 fn faults(survey: &Survey, groups: &[Health]) -> Vec<String> {
     let is_relevant = |members: &[u64]| {
@@ -104,17 +117,7 @@ impl Guard {
 
     fn reason(self, survey: &Survey, groups: &[Health]) -> String {
         let names = names(groups.iter().map(|group| (group.kind, &*group.name)));
-        // For a volume, `absent` also lists members that answer but have not counted their blocks yet. They
-        // are not the cause of the refusal, so do not name them.
-        let is_cause =
-            |group: &Health, id: &u64| group.kind.has_consensus() || !survey.answers.contains_key(id);
-        let causes =
-            groups.iter().flat_map(|group| group.absent.iter().filter(move |id| is_cause(group, id)));
-        let absent: BTreeSet<String> = causes.map(|id| survey.members.name_of(*id)).collect();
-        let absent = match absent.is_empty() {
-            true => "some members".to_owned(),
-            false => Vec::from_iter(absent).join(", "),
-        };
+        let absent = absent_names(survey, groups);
         let faults = faults(survey, groups);
         let is_unknown = |id: &u64| survey.answers.get(id) == Some(&None);
         match self {
@@ -129,6 +132,15 @@ impl Guard {
             Guard::Removal | Guard::Move | Guard::Shrinking if !faults.is_empty() => format!(
                 "without the replicas on {absent} there may be no majority for {names}, while {}",
                 faults.join(", and ")
+            ),
+            Guard::Removal if groups.iter().any(Health::is_coded) => format!(
+                "without the fragments on {absent}, objects in {names} may become unreadable: start the members \
+                 that are down, or, if all run, drain the member first. For members that are lost, see `quorate \
+                 recover`"
+            ),
+            Guard::Drain if groups.iter().any(Health::is_coded) => format!(
+                "no other member that runs can take this member's fragments in {names}: add or start one first, or \
+                 set a code with fewer fragments, or `off`, with `quorate files erasure`"
             ),
             Guard::Removal => format!(
                 "without the replicas on {absent} there is no majority for {names}: start the members that \

@@ -135,8 +135,17 @@ impl<D: Disk> Blocks<D> {
         self.sync(self.append(key, data)?)
     }
 
+    /// Like [`Blocks::write_bytes`], but `has_room` says whether the disk may take a new block.
+    pub fn write_if(&self, key: Key, data: Bytes, has_room: impl Fn() -> bool) -> Result<(), BlockError> {
+        self.sync(self.append_if(key, data, &has_room)?)
+    }
+
     /// Appends a block, which is the first half of a write. The block is not visible before a sync.
     pub fn append(&self, key: Key, data: Bytes) -> Result<Appended, BlockError> {
+        self.append_if(key, data, &*self.has_room)
+    }
+
+    fn append_if(&self, key: Key, data: Bytes, has_room: &dyn Fn() -> bool) -> Result<Appended, BlockError> {
         if !(1..=MAX_BLOCK_BYTES).contains(&data.len()) {
             return Err(BlockError::Length { bytes: data.len() });
         }
@@ -144,7 +153,7 @@ impl<D: Disk> Blocks<D> {
         if self.contains(key) {
             return checked.map(|_| Appended::held());
         }
-        if !(self.has_room)() {
+        if !has_room() {
             return Err(BlockError::Full);
         }
         let mut checksums = Checksums::default();

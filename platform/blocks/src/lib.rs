@@ -89,7 +89,7 @@ pub use format::{Key, MAX_BLOCK_BYTES};
 pub use index::Usage;
 pub use notice::{Finding, Notice};
 #[cfg(unix)]
-pub use space::{Capacity, has_room, is_nearly_exhausted, reserve_bytes};
+pub use space::{Capacity, has_room, has_room_in_reserve, is_nearly_exhausted, reserve_bytes};
 
 #[doc(no_inline)]
 pub use quorate_wal::{Disk, MemoryDisk};

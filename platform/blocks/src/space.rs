@@ -34,6 +34,12 @@ pub fn has_room(path: &Path) -> bool {
     Capacity::of(path).is_none_or(|capacity| capacity.spare_bytes.is_some())
 }
 
+/// Returns true if `bytes` more would leave half of the [reserve](has_room) free.
+pub fn has_room_in_reserve(path: &Path, bytes: u64) -> bool {
+    total_and_free_bytes(path)
+        .is_none_or(|(total, free)| free.saturating_sub(bytes) >= reserve_bytes(total) / 2)
+}
+
 /// Returns true if less than a quarter of the [reserve](has_room) is free on the file system of `path`.
 pub fn is_nearly_exhausted(path: &Path) -> bool {
     total_and_free_bytes(path).is_some_and(|(total, free)| free < reserve_bytes(total) / 4)

@@ -13,7 +13,7 @@ pub enum GroupKind {
     /// a small one.
     Bucket,
     /// An entry that says which members store one part of the buckets' blocks. It is placed and moved like a
-    /// group, but no group runs for it.
+    /// group, but no group runs for it. A [coded](crate::CodedVolume) one holds fragments instead of copies.
     Volume,
     /// A shard, which holds partitions and consumer groups, or the catalog of topics. Requires level 6.
     Shard,

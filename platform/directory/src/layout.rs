@@ -49,6 +49,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     25 => BackedUp { begun_ms },
     50 => Balancing(change),
     90 => Sharding(change),
+    100 => Erasure(change),
 });
 layout!(struct Administration { is_initialized, trash_retention_ms, last_backup_ms });
 layout!(struct Deletion { deleted_ms, expires_ms, application });

@@ -118,6 +118,9 @@ pub const MEMCACHED: u32 = 7;
 /// Volumes are added as the cluster grows, and uploads choose among them by weights.
 pub const ADDED_VOLUMES: u32 = 7;
 
+/// Blocks can be erasure-coded.
+pub const ERASURE_CODING: u32 = 7;
+
 /// Shards are added as the cluster grows, and a topic records how many it uses.
 pub const ADDED_SHARDS: u32 = 7;
 

@@ -26,12 +26,15 @@ mod administration;
 mod balancing;
 mod caches;
 mod change;
+mod code;
 mod debug;
 mod entry;
+mod erasure;
 mod error;
 mod kind;
 mod layout;
 pub mod levels;
+mod members;
 mod pins;
 mod recalls;
 mod recovery;
@@ -50,7 +53,9 @@ pub use administration::Administration;
 pub use balancing::{Balancing, BalancingChange};
 pub use caches::{CacheSettings, Caches};
 pub use change::DirectoryChange;
+pub use code::{Code, Misfit};
 pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
+pub use erasure::{CodedVolume, Erasure, ErasureChange, Position};
 pub use error::Error;
 pub use kind::{GroupKind, is_system_group};
 pub use recovery::{Rebuild, Recovery};
@@ -89,6 +94,9 @@ pub struct Directory {
     balancing: Balancing,
     administration: Administration,
     trash: BTreeMap<u32, Trashed>,
+    erasure: Erasure,
+    /// The ids of each coded volume's source and of that volume.
+    coded: BTreeSet<(u32, u32)>,
 }
 
 impl Default for Directory {
@@ -108,6 +116,8 @@ impl Default for Directory {
             balancing: Balancing::default(),
             administration: Administration::default(),
             trash: BTreeMap::new(),
+            erasure: Erasure::default(),
+            coded: BTreeSet::new(),
         }
     }
 }
@@ -283,19 +293,21 @@ impl Directory {
             DirectoryChange::Balancing(change) => self.change_balancing(change, voters)?,
             DirectoryChange::Sources { during, voters } => self.set_sources(*during, voters),
             DirectoryChange::Trash(change) => self.change_trash(change)?,
+            DirectoryChange::Erasure(change) => self.change_erasure(change, voters)?,
             DirectoryChange::Initialized => self.administration.is_initialized = true,
             DirectoryChange::BackedUp { begun_ms } => self.administration.last_backup_ms = *begun_ms,
         }
         self.forget_removed_pins();
         self.forget_removed_trash();
+        self.assign_positions();
         Ok(())
     }
 
     fn remove(&mut self, id: u32) -> Result<(), Error> {
-        self.volumes.remove(&id);
-        if self.is_further_shard(id) {
+        if self.is_further_shard(id) || self.coded_volume(id).is_some() {
             return Err(Error::NotFound);
         }
+        self.volumes.remove(&id);
         self.keyspaces.retain(|_, group| group.id != id);
         self.forget_removed_caches();
         Ok(())
@@ -373,9 +385,19 @@ impl Directory {
             return Err(Error::Exists);
         }
         self.check_port(&name, settings.port)?;
-        if self.keyspaces.len() >= MAX_KEYSPACES {
+        if self.limited_len() >= MAX_KEYSPACES {
             return Err(Error::TooManyEntries);
         }
+        self.insert_unlimited(name, settings, write_quorum, founders)
+    }
+
+    fn insert_unlimited(
+        &mut self,
+        name: String,
+        settings: &GroupSettings,
+        write_quorum: u32,
+        founders: Vec<u64>,
+    ) -> Result<(), Error> {
         self.last_id = self.last_id.checked_add(1).ok_or(Error::TooManyEntries)?;
         let write_quorum = write_quorum.min(u32::try_from(founders.len()).unwrap_or(u32::MAX));
         let mut replicas = founders.clone();
@@ -400,56 +422,6 @@ impl Directory {
             if let Some(replicas) = placed.get(&keyspace.id) {
                 change(keyspace, replicas);
             }
-        }
-    }
-
-    /// Returns true if a member has the only complete replica of some group or volume.
-    pub fn depends_on(&self, member: u64) -> bool {
-        self.keyspaces.values().any(|keyspace| keyspace.serving().eq([member]))
-    }
-
-    /// Returns true if a member may have the only complete replica of an entry that is to have one. After a
-    /// recall that includes the former target, which may have finished without its report having arrived.
-    pub fn may_depend_on(&self, member: u64) -> bool {
-        self.keyspaces.values().filter(|entry| entry.replicas.len() <= 1).any(|entry| {
-            entry.serving().any(|id| id == member)
-                || (entry.complete().next().is_none() && entry.leaving.contains(&member))
-        })
-    }
-
-    /// Like [`continue_alone`](Self::continue_alone), but also removes the groups that are left without a
-    /// replica, and returns their names.
-    pub fn reduce_to(&mut self, member: u64, has: impl Fn(u32) -> bool) -> Vec<String> {
-        self.continue_alone(member, has);
-        let removed = self.keyspaces.extract_if(.., |_, entry| entry.replicas.is_empty());
-        let names = removed.map(|(name, _)| name).collect();
-        self.forget_removed_caches();
-        self.forget_removed_trash();
-        names
-    }
-
-    /// Removes a member from all placements, after it has left the cluster.
-    pub fn remove_member(&mut self, member: u64) {
-        self.nodes.remove(&member);
-        self.caches.memory.remove(&member);
-        self.keyspaces.values_mut().for_each(|entry| entry.remove_member(member));
-    }
-
-    /// Replaces the id of a member that has lost its data and returns under a new id.
-    pub fn replace_member(&mut self, old: u64, new: u64) {
-        if let Some(bytes) = self.caches.memory.remove(&old) {
-            self.caches.memory.insert(new, bytes);
-        }
-        if let Some(settings) = self.nodes.remove(&old) {
-            self.nodes.insert(new, settings);
-        }
-        for keyspace in self.keyspaces.values_mut() {
-            if keyspace.replicas.contains(&old) {
-                let replicas =
-                    keyspace.replicas.iter().map(|id| if *id == old { new } else { *id }).collect();
-                keyspace.place(replicas);
-            }
-            keyspace.remove_member(old);
         }
     }
 

@@ -99,6 +99,7 @@ impl Directory {
             entry.replicas = is_kept.then_some(member).into_iter().collect();
             entry.settle();
         }
+        self.assign_positions();
     }
 }
 

@@ -299,6 +299,14 @@ impl Folders {
     /// # Errors
     /// Fails if every folder is full or fails.
     pub fn write(&self, key: Key, data: &Bytes, has_room: impl Fn(&Path) -> bool) -> Result<(), Error> {
+        self.write_if(key, data, |path| has_room(path) && quorate_blocks::has_room(path))
+    }
+
+    /// Like [`write`](Self::write), but only `has_room` protects the reserve of a disk.
+    ///
+    /// # Errors
+    /// Fails if every folder is full or fails.
+    pub fn write_if(&self, key: Key, data: &Bytes, has_room: impl Fn(&Path) -> bool) -> Result<(), Error> {
         let mut slots: Vec<&Slot> = self.slots.iter().filter(|slot| !slot.folder.has_failed()).collect();
         slots.sort_by_cached_key(|Slot { folder, spare_units, writes, .. }| {
             let writes = writes.load(Relaxed);
@@ -310,7 +318,9 @@ impl Folders {
             writes.fetch_add(1, Relaxed);
             let written =
                 folder.watchdog.watch(|| match folder.blocks.contains(key) || has_room(&folder.path) {
-                    true => folder.begin_write().and_then(|()| folder.blocks.write_bytes(key, data.clone())),
+                    true => {
+                        folder.begin_write().and_then(|()| folder.blocks.write_if(key, data.clone(), || true))
+                    }
                     false => Err(BlockError::Full),
                 });
             writes.fetch_sub(1, Relaxed);

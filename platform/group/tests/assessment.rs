@@ -1,6 +1,8 @@
 //! Tests the assessment of a cluster's health, the guards against unsafe commands, and the recovery plan. On
 //! small clusters, their results are compared with what the cluster can really serve.
 
+#[path = "assessment/erasure.rs"]
+mod erasure;
 #[path = "assessment/faults.rs"]
 mod faults;
 #[path = "assessment/progress.rs"]

@@ -302,6 +302,7 @@ impl Command {
                 | DirectoryChange::Sharding(_)
                 | DirectoryChange::Sources { .. }
                 | DirectoryChange::Trash(_)
+                | DirectoryChange::Erasure(_)
                 | DirectoryChange::Initialized
                 | DirectoryChange::BackedUp { .. },
             )

@@ -80,6 +80,7 @@ pub use quorate_directory::{
     CacheOptions, CacheSpec, MAX_CACHE_SHARDS, MigrationStep, SLOT_COUNT, ShardMap, Sharding, ShardingChange,
     SlotMigration, SlotRange,
 };
+pub use quorate_directory::{Code, CodedVolume, Erasure, ErasureChange, Misfit};
 pub use record::{Event, KeyValue, LeaseId, Record, Revision};
 pub use state::{HashKv, HashingKv, History, LeaseView, MAX_TTL, State, clamp_ttl, txn_is_read_only};
 pub use storage::{Meta, Size, Storage, VisitHead};

@@ -184,6 +184,7 @@ const EVENTS: u8 = 17;
 const SHARDING: u8 = 90;
 const VOTING: u8 = 40;
 const BALANCING: u8 = 50;
+const ERASURE: u8 = 100;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -238,6 +239,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     if let Some(directory) = meta.directory.as_ref().filter(|it| !it.sharding().is_empty()) {
         out.u8(SHARDING);
         directory.sharding().encode(&mut out);
+    }
+    if let Some(directory) = meta.directory.as_ref().filter(|it| *it.erasure() != Default::default()) {
+        out.u8(ERASURE);
+        directory.erasure().encode(&mut out);
     }
     out.into_bytes()
 }
@@ -317,6 +322,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             RECOVERY => directory_of(&mut meta).set_recovery(Decode::decode(&mut input)?),
             CACHES => directory_of(&mut meta).set_caches(Decode::decode(&mut input)?),
             SHARDING => directory_of(&mut meta).set_sharding(Decode::decode(&mut input)?),
+            ERASURE => directory_of(&mut meta).set_erasure(Decode::decode(&mut input)?),
             PINS => directory_of(&mut meta).set_pins(Decode::decode(&mut input)?),
             BALANCING => directory_of(&mut meta).set_balancing(Decode::decode(&mut input)?),
             RECALLS => {

@@ -28,9 +28,12 @@ pub struct BlockId {
     pub bucket: u32,
     pub epoch: u32,
     pub nonce: u64,
-    /// The block's position within the blob, from 0.
+    /// The block's number within the blob, from 0. For a [fragment](Self::fragment), its position follows.
     pub index: u32,
 }
+
+/// The low bits of a fragment's index, which hold its position in the stripe.
+const POSITION_BITS: u32 = 4;
 
 impl BlobId {
     pub fn block(self, owner: u32, index: u32) -> BlockId {
@@ -58,6 +61,27 @@ impl Blob {
 impl BlockId {
     pub fn blob(self) -> BlobId {
         BlobId { volume: self.volume, epoch: self.epoch, nonce: self.nonce }
+    }
+
+    /// Returns the id of this block's fragment in a coded volume. The checksums on a disk cover the id, so a
+    /// fragment cannot be taken for one of another position.
+    pub fn fragment(self, coded_volume: u32, position: u8) -> BlockId {
+        BlockId { volume: coded_volume, index: self.index << POSITION_BITS | u32::from(position), ..self }
+    }
+
+    /// Returns false if the block's number leaves no room for a position.
+    pub(crate) fn can_be_coded(self) -> bool {
+        self.index.leading_zeros() >= POSITION_BITS
+    }
+
+    /// Returns the position of a fragment.
+    pub fn position(self) -> u8 {
+        (self.index % (1 << POSITION_BITS)) as u8
+    }
+
+    /// Returns the id of the block of which this is a fragment. `source` is the block's plain volume.
+    pub fn whole(self, source: u32) -> BlockId {
+        BlockId { volume: source, index: self.index >> POSITION_BITS, ..self }
     }
 
     /// Returns the smallest possible block id in a volume.

@@ -4,15 +4,16 @@
 //! small beside a disk. Volumes are added, and never split or removed: a blob's id names its volume, so no
 //! block moves when their number changes.
 //!
-//! A volume is *sealed* while it exceeds a twentieth of its smallest disk. It then has the weight 0, and
-//! another volume is added in its place. The other weights aim at filling all disks at the same time.
+//! A volume is *sealed* while it, or a position of its coded volume, exceeds a twentieth of its smallest
+//! disk. It then has the weight 0, and another volume is added in its place. The other weights aim at filling
+//! all disks at the same time.
 //!
 //! Weights are only advice, and are not stored. Every replica accepts the blocks of a sealed volume.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorate_directory::{Directory, DirectoryEntry, GroupKind, MAX_KEYSPACES};
+use quorate_directory::{Directory, DirectoryEntry, MAX_KEYSPACES};
 
 /// The number of volumes for each member that are not sealed.
 pub const VOLUMES_PER_MEMBER: usize = 10;
@@ -54,14 +55,17 @@ pub struct Plan {
 /// members that have answered. A cluster without volumes gets none. Nor is any added while a replica is away:
 /// it would be placed without that zone, and would draw all uploads.
 pub fn plan(directory: &Directory, disks: &BTreeMap<u64, Disk>, initial: usize, per_member: usize) -> Plan {
-    let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
-    let (sealed, open): (Vec<_>, Vec<_>) = volumes.partition(|volume| is_sealed(volume, disks));
+    let volumes = directory.plain_volumes().map(|(_, volume)| volume);
+    let (sealed, open): (Vec<_>, Vec<_>) = volumes.partition(|volume| {
+        let coded = directory.coded_from(volume.id).filter_map(|id| directory.volume(id));
+        [*volume].into_iter().chain(coded).any(|it| is_large(it, disks))
+    });
     let count = sealed.len() + open.len();
     let members = disks.keys().filter(|member| !directory.is_drained(**member)).count();
     let wanted = initial.max(members.saturating_mul(per_member));
     let is_due = count > 0 && open.iter().flat_map(|it| &it.replicas).all(|it| disks.contains_key(it));
     let limit = wanted.saturating_mul(MAX_SEALING_FACTOR).min(MAX_VOLUMES);
-    let room = limit.saturating_sub(count).min(MAX_ENTRIES.saturating_sub(directory.len()));
+    let room = limit.saturating_sub(count).min(MAX_ENTRIES.saturating_sub(directory.limited_len()));
     let mut weights = weigh(&open, disks);
     weights.extend(sealed.iter().map(|volume| (volume.id, 0)));
     Plan { added: if is_due { wanted.saturating_sub(open.len()).min(room) } else { 0 }, weights }
@@ -76,7 +80,7 @@ fn disks_of<'d>(
     known.filter(|(_, disk)| disk.total_bytes > 0)
 }
 
-fn is_sealed(volume: &DirectoryEntry, disks: &BTreeMap<u64, Disk>) -> bool {
+fn is_large(volume: &DirectoryEntry, disks: &BTreeMap<u64, Disk>) -> bool {
     let holders = volume.replicas.iter().chain(&volume.leaving);
     let sizes = holders.filter_map(|member| disks.get(member)?.volume_bytes.get(&volume.id));
     let bytes = sizes.copied().max().unwrap_or(0);

@@ -116,6 +116,12 @@ pub trait Host: Send + Sync {
     /// [`Error::Unavailable`] if the disk fails.
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;
 
+    /// Like `write_block`, but may use half of the space that a full disk keeps free. It is for the fragments
+    /// of a conversion, which frees more than it takes.
+    fn write_block_into_reserve(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>> {
+        self.write_block(block, data)
+    }
+
     /// Reads a range of a block. Fails with [`Error::NotHere`] if the block is missing, [`Error::Damaged`] if
     /// it fails its checksum, and [`Error::Unavailable`] if the disk fails. After either of the last two the
     /// block is *in doubt*: its bytes are kept and can be asked for again, but [`has_block`](Self::has_block)

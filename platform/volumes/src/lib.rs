@@ -5,6 +5,7 @@
 //! | blob | the bytes of one upload. It never changes |
 //! | block | a section of a blob: the unit that is sent, stored and repaired |
 //! | volume | an entry of the directory that says which members keep a blob's blocks. It is placed and moved like a group |
+//! | coded volume | a volume with `k + m` replicas, each of which has one fragment of every block of a *plain* volume |
 //! | owner | a consensus group that lists the blobs which it needs: see [`Owner`] |
 //! | epoch | a counter that an owner raises at intervals. An upload's age is counted in epochs, so that no clock decides what is garbage |
 //!
@@ -20,7 +21,8 @@
 //! 2. If an owner does not list a blob two epochs after its upload began, it will never list it. Only the
 //!    blocks of such a blob are garbage.
 //! 3. If a block is not garbage, a member removes its copy only after all replicas of the block's volume have
-//!    confirmed that they have the block.
+//!    confirmed that they have the block, or all replicas of its coded volume that they have their fragments.
+//!    It removes a fragment only after the same, or after the position's holder has confirmed it.
 //! 4. A reachable member is removed from the cluster only after a majority of the remaining replicas has
 //!    confirmed having each of that member's blocks.
 #![no_std]
@@ -31,6 +33,7 @@ extern crate alloc;
 mod blob;
 mod changes;
 mod clocks;
+mod coding;
 mod error;
 pub mod folder;
 pub mod growth;
@@ -44,6 +47,7 @@ pub mod tasks;
 pub use blob::{Blob, BlobId, BlockId, FENCE_EPOCHS};
 pub use changes::{BlobChange, ChangeLog, ChangePage, ChangesSince, Position};
 pub use clocks::ClusterTime;
+pub use coding::{CodingReport, CodingTotals};
 pub use error::Error;
 pub use host::{Call, DiskState, FreeSpace, Host, ScrubPosition, Severity, Task};
 pub use member::{Download, Hints, MAX_WRITER_BLOCKS, Options, Removal, Volumes, Writer};

@@ -5,6 +5,11 @@
 //! | `volumes` | the handle that all tasks share |
 //! | `owners` | finds the groups that own blobs |
 //! | `writer`, `download` | upload blobs to the replicas of a volume, and download them |
+//! | `reading` | reads a block from its copies or its fragments |
+//! | `forms` | asks which copies and fragments a block has |
+//! | `conversion` | converts blocks to the cluster's erasure code, or back to copies |
+//! | `coded_volumes` | adds and removes the volumes of a code |
+//! | `confirmation` | confirms blocks to members that will remove theirs |
 //! | `growth` | adds volumes, and chooses the volume of an upload |
 //! | `serve` | answers other members |
 //! | `heartbeat` | finds members that hang, and sends hints to members that have missed blocks |
@@ -13,7 +18,7 @@
 //! | `follow` | asks the owners what has changed |
 //! | `fetch` | fetches the blocks that this member lacks |
 //! | `garbage` | removes blocks that no owner lists as in use |
-//! | `moves` | hands over the blocks of volumes that have moved to other members, and settles those moves |
+//! | `moves`, `fragment_moves` | hand over the blocks of volumes that have moved to other members, and settle those moves |
 //! | `scrub` | reads all blocks to find damage |
 //! | `losses` | finds the blobs that no member can read whole |
 //! | `time` | reads the members' clocks, for the timestamps of writes and for expiry |
@@ -24,9 +29,14 @@
 
 mod admin;
 mod background;
+mod coded_volumes;
+mod confirmation;
+mod conversion;
 mod download;
 mod fetch;
 mod follow;
+mod forms;
+mod fragment_moves;
 mod garbage;
 mod growth;
 mod health;
@@ -34,6 +44,7 @@ mod heartbeat;
 mod losses;
 mod moves;
 mod owners;
+mod reading;
 mod removal;
 mod repair;
 mod rounds;

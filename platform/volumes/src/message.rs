@@ -8,9 +8,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use quorate_directory::Move;
 use quorate_protocol::layout;
 
 use crate::blob::{BlobId, BlockId};
+use crate::coding::CodingReport;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
@@ -25,8 +27,8 @@ pub enum Request {
         offset: u32,
         length: u32,
     },
-    /// Asks which of these blocks the member lacks. All blocks must belong to one volume. By leaving a block
-    /// out of its answer, the member confirms that it stores that block.
+    /// Asks which of these blocks the member lacks. All must belong to one volume, and to one position. By
+    /// leaving a block out of its answer, the member confirms that it stores that block.
     Lacks(Vec<BlockId>),
     /// Asks which of these volumes the member has finished moving. A volume in `joining` is finished once the
     /// member has fetched all its blocks. A volume in `leaving` is finished once the member holds none of its
@@ -80,13 +82,34 @@ pub enum Request {
     },
     /// Replaces the member's [weights](crate::growth::Plan::weights) of volumes. Needs level 7.
     UploadWeights(BTreeMap<u32, u8>),
+    /// Like `Lacks`, but the member reads the blocks that it confirms, and answers with their CRC-32C. This
+    /// and the following requests need level 7.
+    Checksums(Vec<BlockId>),
+    /// Asks of which of these coded volumes the member has no fragment, and needs none.
+    Emptied(Vec<Move>),
+    /// Asks for the member's [`CodingReport`].
+    Coding,
+    /// Converts all committed blocks soon, whatever their age. It is answered like `Coding`.
+    Convert,
+    /// Like `Scrub`, and compares each fragment with what its stripe says that it should be.
+    DeepScrub,
+    /// Says that the member lacks pieces of this owner in this volume, and should find out which.
+    Compare {
+        owner: u32,
+        volume: u32,
+    },
+    /// Like `Store`, but a member that still has blocks to convert may use half of a full disk's reserve.
+    StoreInReserve {
+        block: BlockId,
+        data: Bytes,
+    },
 }
 
 impl Request {
     /// Returns true if the request or its answer carries a block, so that small requests should not
     /// be queued behind it.
     pub fn is_bulk(&self) -> bool {
-        matches!(self, Request::Store { .. } | Request::Read { .. })
+        matches!(self, Request::Store { .. } | Request::StoreInReserve { .. } | Request::Read { .. })
     }
 }
 
@@ -102,6 +125,8 @@ pub enum Response {
         wall_ms: u64,
     },
     Health(Health),
+    Checksums(BTreeMap<BlockId, u32>),
+    Coding(CodingReport),
 }
 
 /// A member's statistics on its blocks, repair and scrub. Event counters start at 0 when the member starts.
@@ -170,6 +195,13 @@ layout!(enum Request "request: unknown kind" {
     20 => Derive { block, block_bytes, source },
     30 => Status,
     60 => UploadWeights(weights),
+    70 => Checksums(blocks),
+    71 => Emptied(volumes),
+    72 => Coding,
+    73 => Convert,
+    74 => DeepScrub,
+    75 => Compare { owner, volume },
+    76 => StoreInReserve { block, data },
 });
 layout!(enum Response "response: unknown kind" {
     1 => Done,
@@ -179,6 +211,8 @@ layout!(enum Response "response: unknown kind" {
     7 => Report(report),
     8 => Clock { wall_ms },
     11 => Health(health),
+    70 => Checksums(checksums),
+    71 => Coding(report),
 });
 layout!(struct Report {
     blocks, bytes, missing, fetched, handed_over, swept, damaged, repairs_begun, repairs_ended, scrubbed;

@@ -6,8 +6,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::task::Waker;
 
-use crate::blob::BlobId;
+use crate::blob::{BlobId, BlockId};
 use crate::clocks::Clocks;
+use crate::coding::CodingReport;
 use crate::host::FreeSpace;
 use crate::message::Report;
 
@@ -37,9 +38,20 @@ pub struct MemberState {
     /// The blobs that long downloads are still reading, each with the id of its owner. The next round of
     /// garbage collection spares them, and empties this set.
     pub(crate) retained: BTreeSet<(u32, BlobId)>,
-    /// The volume whose blocks this member is about to remove. While this is set, the member does not confirm
-    /// to others that it has any of these blocks.
-    pub(crate) handing_over: Option<u32>,
+    /// The copies and fragments that this member is about to remove, each with the number of tasks that have
+    /// marked it. The member does not confirm to others that it has them.
+    pub(crate) marked: BTreeMap<BlockId, u8>,
+    /// The coded volumes in which this disk has no fragments of another position, each with its generation.
+    pub(crate) searched: BTreeMap<u32, u64>,
+    /// The report, without its sizes.
+    pub(crate) coding: CodingReport,
+    /// True if the next pass of the conversion is to take blobs of any age.
+    pub(crate) ignores_age: bool,
+    /// True if the requested scrub is to compare fragments with their stripes.
+    pub(crate) is_scrub_deep: bool,
+    /// The number of blocks that are being decoded for a section of them: before a read's last pass, and in
+    /// it.
+    pub(crate) decodings: [usize; 2],
     /// The current attempts to remove this member from the cluster, as a map from attempt id to deadline.
     /// Until the last deadline, this member does not tell other members that it has any block.
     pub(crate) removals: BTreeMap<u64, u64>,
@@ -51,6 +63,7 @@ pub struct MemberState {
     pub(crate) clocks: Clocks,
     pub(crate) repair: Signal,
     pub(crate) scrub: Signal,
+    pub(crate) conversion: Signal,
     pub(crate) directory: Signal,
     pub(crate) first_volumes: Signal,
 }
@@ -78,11 +91,17 @@ pub(crate) struct Stale {
     /// True if all owners must be asked for their changes. Otherwise only `owners` must.
     pub are_all_owners: bool,
     pub owners: BTreeSet<u32>,
-    /// The owners and volumes of blocks that could not be read.
+    /// The owners and volumes of blocks that could not be read, or that another member has found missing
+    /// here.
     pub damaged: BTreeSet<(u32, u32)>,
 }
 
 impl Stale {
+    /// Returns true if blocks of a volume may have been lost here.
+    pub fn doubts(&self, volume: u32) -> bool {
+        self.is_everything || self.damaged.iter().any(|(_, damaged)| *damaged == volume)
+    }
+
     pub fn is_empty(&self) -> bool {
         !self.is_everything && !self.are_all_owners && self.owners.is_empty() && self.damaged.is_empty()
     }

@@ -34,6 +34,7 @@ mod scram;
 mod sessions;
 mod shard;
 mod snapshot;
+mod stripes;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -49,7 +50,7 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 23] = [
+pub const TARGETS: [Target; 24] = [
     Target { name: "batches", run: batches::run, seeds: batches::seeds },
     Target { name: "client", run: client::run, seeds: client::seeds },
     Target { name: "commands", run: commands::run, seeds: commands::seeds },
@@ -71,6 +72,7 @@ pub const TARGETS: [Target; 23] = [
     Target { name: "sessions", run: sessions::run, seeds: sessions::seeds },
     Target { name: "shard", run: shard::run, seeds: shard::seeds },
     Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds },
+    Target { name: "stripes", run: stripes::run, seeds: stripes::seeds },
     Target { name: "tls", run: tls::run, seeds: tls::seeds },
     Target { name: "tokens", run: tokens::run, seeds: tokens::seeds },
 ];

@@ -13,7 +13,7 @@ use crate::tree::{Package, Tree};
 use edges::EDGES;
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 28] = [
+const PURE: [&str; 29] = [
     "protocol",
     "detector",
     "synod",
@@ -28,6 +28,7 @@ const PURE: [&str; 28] = [
     "group",
     "files",
     "directory",
+    "erasure",
     "volumes",
     "consumers",
     "streams",
@@ -49,7 +50,8 @@ const PURE: [&str; 28] = [
 const WITH_FFI: [&str; 3] = ["web", "scenes", "quorate"];
 
 /// Libraries that pure crates may use.
-const PURE_LIBRARIES: [&str; 7] = ["base64", "bytes", "crc", "hashbrown", "libm", "sha2", "siphasher"];
+const PURE_LIBRARIES: [&str; 8] =
+    ["base64", "bytes", "crc", "hashbrown", "libm", "reed-solomon-simd", "sha2", "siphasher"];
 
 /// Pairs of a consensus protocol's crate and the files that may use it. No other file outside that crate may.
 const PROTOCOLS: [(&str, &[&str]); 3] = [

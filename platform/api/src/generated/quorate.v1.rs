@@ -1816,13 +1816,86 @@ pub struct FilesStatusResponse {
     /// The voters.
     #[prost(message, repeated, tag = "1")]
     pub members: ::prost::alloc::vec::Vec<FilesMember>,
-    /// The number of volumes; 0 until the first bucket or access key is created.
+    /// The number of volumes, including coded ones; 0 until the first bucket or access key is created.
     #[prost(uint32, tag = "2")]
     pub volumes: u32,
     /// The number of volumes that members are joining or leaving.
     #[prost(uint32, tag = "3")]
     pub moving: u32,
+    /// Absent if erasure coding has never been set.
+    #[prost(message, optional, tag = "4")]
+    pub erasure: ::core::option::Option<ErasureStatus>,
 }
+/// Sizes are those of the data, without redundancy, on the members that answer. A block counts twice while it has two forms.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ErasureStatus {
+    /// Such as `4+2`; empty for copies.
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    /// The other codes that data may still have.
+    #[prost(string, repeated, tag = "2")]
+    pub earlier_codes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The bytes per second that each member converts at most.
+    #[prost(uint64, tag = "3")]
+    pub rate_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub coded_bytes: u64,
+    /// The data that does not have the form of `code` yet, including what is too young.
+    #[prost(uint64, tag = "5")]
+    pub waiting_bytes: u64,
+    /// The data in coded volumes that lack fragments, or have a member that does not answer.
+    #[prost(uint64, tag = "6")]
+    pub degraded_bytes: u64,
+    /// Why the code no longer fits the cluster. Nothing is converted meanwhile.
+    #[prost(string, tag = "7")]
+    pub misfit: ::prost::alloc::string::String,
+    /// The members that answer.
+    #[prost(message, repeated, tag = "8")]
+    pub members: ::prost::alloc::vec::Vec<ErasureMember>,
+}
+/// Counters of events begin at 0 when the member starts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureMember {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The fragments among `FilesReport.missing`.
+    #[prost(uint64, tag = "3")]
+    pub missing: u64,
+    /// Copies and fragments that the member has removed because their blocks are complete in another form.
+    #[prost(uint64, tag = "4")]
+    pub converted: u64,
+    /// How often a fragment has differed from its block, although it passed the disk's checksum.
+    #[prost(uint64, tag = "5")]
+    pub mismatches: u64,
+    /// Wrong fragments that a deep scrub has replaced.
+    #[prost(uint64, tag = "6")]
+    pub replaced: u64,
+    /// Why the member's last pass has not converted all that was due.
+    #[prost(string, tag = "7")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureSetRequest {
+    /// Such as `4+2`; empty for copies.
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureSetResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureLimitRequest {
+    /// 0 selects the default.
+    #[prost(uint64, tag = "1")]
+    pub rate_bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureLimitResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureConvertRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureScrubRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FilesSweepRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3442,6 +3515,41 @@ pub mod files_server {
             "FilesStatus" => call.unary(|request| async move { service.files_status(request).await }),
             "FilesSweep" => call.server_streaming(|request| async move { service.files_sweep(request).await }),
             "FilesScrub" => call.server_streaming(|request| async move { service.files_scrub(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+/// Erasure coding of objects and of the segments of topics. It needs level 7. `FilesStatus` reports its progress.
+pub mod erasure_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Erasure";
+
+    rpc!(Unary, "/quorate.v1.Erasure/ErasureSet", ErasureSetRequest => ErasureSetResponse);
+    rpc!(Unary, "/quorate.v1.Erasure/ErasureLimit", ErasureLimitRequest => ErasureLimitResponse);
+    rpc!(ServerStreaming, "/quorate.v1.Erasure/ErasureConvert", ErasureConvertRequest => FilesProgress);
+    rpc!(ServerStreaming, "/quorate.v1.Erasure/ErasureScrub", ErasureScrubRequest => FilesProgress);
+
+    #[tonic::async_trait]
+    pub trait Erasure: Send + Sync + 'static {
+        /// Sets the code to which the members convert all data in the background. A code that does not fit the cluster is refused.
+        async fn erasure_set(&self, request: Request<ErasureSetRequest>) -> RpcResult<ErasureSetResponse>;
+        async fn erasure_limit(&self, request: Request<ErasureLimitRequest>) -> RpcResult<ErasureLimitResponse>;
+        type ErasureConvertStream: ResponseStream<FilesProgress>;
+        /// Converts all committed data now, whatever its age, within the rate limit.
+        async fn erasure_convert(&self, request: Request<ErasureConvertRequest>) -> RpcResult<Self::ErasureConvertStream>;
+        type ErasureScrubStream: ResponseStream<FilesProgress>;
+        /// Like `FilesScrub`, and replaces each fragment that differs from what the rest of its stripe says.
+        async fn erasure_scrub(&self, request: Request<ErasureScrubRequest>) -> RpcResult<Self::ErasureScrubStream>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Erasure>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "ErasureSet" => call.unary(|request| async move { service.erasure_set(request).await }),
+            "ErasureLimit" => call.unary(|request| async move { service.erasure_limit(request).await }),
+            "ErasureConvert" => call.server_streaming(|request| async move { service.erasure_convert(request).await }),
+            "ErasureScrub" => call.server_streaming(|request| async move { service.erasure_scrub(request).await }),
             _ => call.unknown(),
         }
     }

@@ -19,7 +19,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use quorate_kv::{DEFAULT_KEYSPACE, Directory, DirectoryEntry, GroupKind, Members};
+use quorate_kv::{CodedVolume, DEFAULT_KEYSPACE, Directory, DirectoryEntry, GroupKind, Members};
 use quorate_protocol::NodeId;
 
 use super::links::Links;
@@ -37,7 +37,7 @@ pub enum State {
     /// A quorum of the group's replicas runs, but none of them leads. Normally a leader is elected soon.
     NoLeader,
     NoQuorum,
-    /// No remaining member has the data.
+    /// No remaining member has the data, or too few have fragments of it.
     NoCopy,
 }
 
@@ -88,6 +88,13 @@ pub struct Health {
     pub tolerance: Option<usize>,
 }
 
+impl Health {
+    /// Returns true for a volume that holds fragments. Its name ends in its code.
+    pub fn is_coded(&self) -> bool {
+        self.kind == GroupKind::Volume && self.name.contains('+')
+    }
+}
+
 /// The reports that one member has collected from the cluster, with its own view of the members table and the
 /// directory.
 #[derive(Clone, Debug, Default)]
@@ -121,9 +128,10 @@ impl Survey {
     /// Returns the number of replicas that a group or volume should have. The number is capped at the number
     /// of full members. Drained ones count, too: otherwise a group that has lost a replica through a drain
     /// would look healthy. The exception is a system group, for which only the voters count that are not
-    /// drained.
+    /// drained. A coded volume needs all its positions in any cluster.
     fn wanted(&self, name: &str, entry: &DirectoryEntry) -> usize {
         match self.directory.wanted_replicas(name, &entry.settings) {
+            Some(wanted) if self.directory.coded_volume(entry.id).is_some() => wanted,
             Some(wanted) => wanted.min(self.members.full_members().count()),
             None => self.members.quorum_voters().filter(|member| !self.directory.is_drained(*member)).count(),
         }
@@ -173,7 +181,11 @@ struct Finding {
 
 impl Assessor<'_> {
     fn entry(&self, kind: GroupKind, name: &str, entry: &DirectoryEntry, wanted: usize) -> Health {
-        let finding = if kind.has_consensus() { self.group(entry) } else { self.volume(entry) };
+        let finding = match self.survey.directory.coded_volume(entry.id) {
+            Some(coded) => self.coded_volume(entry, coded),
+            None if kind.has_consensus() => self.group(entry),
+            None => self.volume(entry),
+        };
         let Finding { failure, voters, current, tolerance } = finding;
         let absent: Vec<u64> = voters.into_iter().filter(|member| !current.contains(member)).collect();
         let has_unknown = absent.iter().any(|member| self.is_unknown(*member));
@@ -283,6 +295,32 @@ impl Assessor<'_> {
             Some(_) => intact().next().is_none().then_some(State::Unknown),
         };
         let tolerance = tolerance_of(&self.links.clique(holders)).min(current.len().checked_sub(1));
+        Finding { failure, voters, current, tolerance }
+    }
+
+    /// Assesses a coded volume, of which any `k` complete positions serve. It takes no uploads, so full disks
+    /// do not matter.
+    fn coded_volume(&self, entry: &DirectoryEntry, coded: &CodedVolume) -> Finding {
+        let report = |member: u64| {
+            let is_left = !self.gone.contains(&member) && self.survey.is_active(member);
+            self.survey.report(member).filter(|report| is_left && report.blocks.is_usable)
+        };
+        let is_running = |member| report(member).is_some();
+        let presumed = |member| report(member)?.fragments.presumed_complete_at(member, entry);
+        let known =
+            |member| report(member).filter(|it| !it.is_outdated)?.fragments.complete.get(&entry.id).copied();
+        let current = Vec::from_iter(coded.complete_holders(entry, is_running, known));
+        let needed = usize::from(coded.code.data());
+        let mut voters: Vec<u64> = entry.replicas.iter().chain(&entry.leaving).copied().collect();
+        let failure = match coded.complete_holders(entry, is_running, presumed).len() < needed {
+            true if voters.iter().filter(|id| entry.is_source(**id) && is_running(**id)).count() < needed => {
+                Some(State::NoCopy)
+            }
+            is_doubtful => is_doubtful.then_some(State::Unknown),
+        };
+        // A member that runs and is still fetching a new position has not failed to be current.
+        voters.retain(|member| !(entry.joining.contains(member) && is_running(*member)));
+        let tolerance = self.links.clique(current.iter().copied()).len().checked_sub(needed);
         Finding { failure, voters, current, tolerance }
     }
 }

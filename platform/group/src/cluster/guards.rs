@@ -71,7 +71,8 @@ impl Survey {
         let mut groups = self.against_stop(&[member]);
         groups.retain(|group| match group.kind.has_consensus() {
             true => group.id != FIRST_GROUP && !shrinking.contains(&group.id),
-            false => !self.is_active(member) && group.state.is_unavailable(),
+            // The member's disk may have the fragments that make up for those which others lack.
+            false => !self.is_active(member) && (group.state.is_unavailable() || group.is_coded()),
         });
         groups
     }

@@ -149,9 +149,14 @@ impl Survey {
     /// Returns the damage to a volume. Returns `None` if a majority of its replicas is left: every
     /// acknowledged block is on a majority, so one of the remaining replicas has it. Without a majority, the
     /// remaining replicas may all have missed some uploads. During a move, each of its placements needs a
-    /// majority.
+    /// majority. A coded volume needs `k` positions that lack nothing.
     fn fate_of_volume(&self, entry: &DirectoryEntry) -> Option<Fate> {
         let is_left = |member: u64| self.report(member).is_some();
+        if let Some(coded) = self.directory.coded_volume(entry.id) {
+            let known = |member| self.report(member)?.fragments.complete.get(&entry.id).copied();
+            let complete = coded.complete_holders(entry, is_left, known);
+            return (complete.len() < coded.code.data().into()).then_some(Fate::Incomplete);
+        }
         let has_majority = |all: &Vec<u64>| 2 * all.iter().filter(|id| is_left(**id)).count() > all.len();
         match entry.sources().any(is_left) {
             true => (!entry.placements().iter().all(has_majority)).then_some(Fate::Incomplete),

@@ -8,6 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use quorate_detector::Dropout;
+use quorate_kv::DirectoryEntry;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Caps, Index, LogId, Membership, NodeId, PeerStatus, Role, Status, layout};
 
@@ -46,6 +47,28 @@ pub struct MemberReport {
     /// their kind and name as the name, and a limit of 0.
     pub memory: Vec<MemoryUsage>,
     pub usage: Usage,
+    /// `blocks.missing` counts only copies.
+    pub fragments: FragmentsReport,
+}
+
+/// The state of a member's positions in coded volumes. A volume that is in neither field has not been
+/// compared with the owners' lists yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FragmentsReport {
+    /// The volumes in which the member has found its position complete, each with its generation at that
+    /// time. A volume that the member is leaving stays here until the hand-over begins.
+    pub complete: BTreeMap<GroupId, u64>,
+    /// The number of fragments that the member lacks, for each volume in which it lacks any.
+    pub missing: BTreeMap<GroupId, u64>,
+}
+
+impl FragmentsReport {
+    /// Like `complete`, but presumes that a position is complete if it has not moved, and is not known to
+    /// lack fragments. `member` is the one that has made this report.
+    pub fn presumed_complete_at(&self, member: u64, volume: &DirectoryEntry) -> Option<u64> {
+        let is_presumed = volume.complete().any(|id| id == member) && !self.missing.contains_key(&volume.id);
+        self.complete.get(&volume.id).copied().or(is_presumed.then_some(volume.generation))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -198,6 +221,7 @@ impl Encode for FullReport {
         self.0.memory.encode(out);
         self.0.usage.encode(out);
         self.0.disk_failures.encode(out);
+        self.0.fragments.encode(out);
     }
 }
 
@@ -213,12 +237,14 @@ impl Decode for FullReport {
         report.memory = Decode::decode(input)?;
         report.usage = Decode::decode(input)?;
         report.disk_failures = Decode::decode(input)?;
+        report.fragments = Decode::decode(input)?;
         Ok(FullReport(report))
     }
 }
 
 layout!(struct ReplicaReport { membership, last, chosen, lagging; flags is_leader, is_repairing });
 layout!(struct BlocksReport { missing, left_out; flags is_counted, is_usable, is_full });
+layout!(struct FragmentsReport { complete, missing });
 layout!(struct Usage { bytes, load, process_load, data_disk_id, files_disk_id });
 layout!(struct DiskSpace { used_bytes, free_bytes });
 layout!(struct MemoryUsage { name, used_bytes, limit_bytes });

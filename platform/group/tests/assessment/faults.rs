@@ -2,7 +2,7 @@
 
 use quorate_golden::encodings::{Form, check, variant};
 use quorate_group::cluster::refusals::{Cause, Causes, Refusals};
-use quorate_group::cluster::report::{Dropout, FullReport, MemoryUsage, Usage};
+use quorate_group::cluster::report::{Dropout, FragmentsReport, FullReport, MemoryUsage, Usage};
 
 use super::*;
 
@@ -177,6 +177,7 @@ fn the_encodings_are_those_of_level_7() {
             files_disk_id: 12,
         },
         memory: vec![MemoryUsage { name: "a".into(), used_bytes: 6, limit_bytes: 7 }],
+        fragments: FragmentsReport { complete: [(13, 14)].into(), missing: [(15, 16)].into() },
         ..MemberReport::default()
     };
     assert_eq!(Writer::whole(&report), Writer::whole(&MemberReport::default()), "level 6 has none of it");

@@ -295,6 +295,7 @@ impl Fnv {
         self.unless_default(directory.balancing());
         self.unless_default(&directory.administration());
         self.unless_default(directory.trash());
+        self.unless_default(directory.erasure());
     }
 
     /// Adds a part of the state that is in use. A state without it has the same digest as in earlier

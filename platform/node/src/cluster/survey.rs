@@ -17,7 +17,9 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_group::cluster::assessment::{Health, Survey};
 use quorate_group::cluster::refusals::{Cause, Causes, Refusals};
-use quorate_group::cluster::report::{BlocksReport, DiskSpace, FullReport, MemberReport, Usage};
+use quorate_group::cluster::report::{
+    BlocksReport, DiskSpace, FragmentsReport, FullReport, MemberReport, Usage,
+};
 use quorate_kv::levels;
 use quorate_pool::meter::Rate;
 use quorate_pool::process;
@@ -107,6 +109,7 @@ struct States {
     unloaded: Vec<GroupId>,
     undecided: BTreeSet<GroupId>,
     blocks: BlocksReport,
+    fragments: FragmentsReport,
 }
 
 impl Cluster {
@@ -221,7 +224,7 @@ impl Cluster {
             states.refresh(STATES_TIMEOUT, self.deferred(Self::inspect_states)),
         );
         let [data_disk, files_disk] = disks.last();
-        let States { unloaded, undecided, blocks } = states.last();
+        let States { unloaded, undecided, blocks, fragments } = states.last();
         let all = self.replicas();
         let mut replicas = BTreeMap::from_iter(all.iter().filter_map(|it| Some((it.id, it.report()?))));
         // Report a replica as lagging if it lacks the data that it needs to serve. The assessment then counts
@@ -246,6 +249,7 @@ impl Cluster {
             withheld_bytes: self.node.disk_limits.withheld_bytes(),
             memory: self.memory_usage(),
             usage: Usage { process_load, ..usage.last().0 },
+            fragments,
         })
     }
 
@@ -290,23 +294,27 @@ impl Cluster {
     fn inspect_states(&self) -> States {
         let all = self.replicas();
         let machines = all.iter().filter(|it| !it.has_failed()).filter_map(|replica| replica.machine());
+        let (blocks, fragments) = self.blocks_report();
         States {
             unloaded: self.services().iter().flat_map(|service| service.unloaded_groups()).collect(),
             undecided: machines.flat_map(|machine| machine.undecided_groups()).collect(),
-            blocks: self.blocks_report(),
+            blocks,
+            fragments,
         }
     }
 
-    fn blocks_report(&self) -> BlocksReport {
-        let Some(access) = self.volumes() else { return BlocksReport::default() };
+    fn blocks_report(&self) -> (BlocksReport, FragmentsReport) {
+        let Some(access) = self.volumes() else { return Default::default() };
         let health = access.volumes.health();
-        BlocksReport {
-            missing: health.report.missing,
+        let (missing, fragments) = access.volumes.missing_by_form();
+        let report = BlocksReport {
+            missing,
             is_counted: health.is_counted,
             is_usable: health.disk_failure.is_none(),
             is_full: health.report.is_full,
             left_out: health.left_out,
-        }
+        };
+        (report, fragments)
     }
 }
 

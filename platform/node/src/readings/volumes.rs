@@ -3,6 +3,8 @@
 
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use quorate_disks::{FolderState, Folders};
+use quorate_kv::Directory;
+use quorate_volumes::CodingReport;
 
 use crate::cluster::Cluster;
 use crate::node::metrics::family::{Family, Value, one};
@@ -60,8 +62,58 @@ pub fn families(cluster: &Cluster) -> Vec<Family> {
     ];
     rows.into_iter()
         .map(|(kind, name, help, value)| one(kind, name, help, value as i64))
+        .chain(of_erasure(&cluster.directory(), &access.volumes.coding_report()))
         .chain(of_folders(&access.folders))
         .collect()
+}
+
+fn of_erasure(directory: &Directory, report: &CodingReport) -> [Family; 7] {
+    let coded = report.volume_bytes.iter().filter(|(id, _)| directory.coded_volume(**id).is_some());
+    [
+        (
+            Gauge,
+            "quorate_files_fragment_bytes",
+            "Size of the fragments on this member",
+            coded.map(|(_, bytes)| *bytes).sum(),
+        ),
+        (
+            Gauge,
+            "quorate_files_unconverted_bytes",
+            "Size of the copies and fragments here that do not have the cluster's erasure code",
+            report.unconverted_bytes(directory),
+        ),
+        (
+            Gauge,
+            "quorate_files_missing_fragments",
+            "Fragments among the missing blocks",
+            report.fragments.missing.values().sum(),
+        ),
+        (
+            Gauge,
+            "quorate_files_conversion_held_up",
+            "Whether blocks that are due cannot be converted",
+            report.obstacle.is_some().into(),
+        ),
+        (
+            Counter,
+            "quorate_files_converted_blocks",
+            "Copies and fragments removed after a conversion",
+            report.converted,
+        ),
+        (
+            Counter,
+            "quorate_files_fragment_mismatches",
+            "Times that a fragment differed from its block",
+            report.mismatches,
+        ),
+        (
+            Counter,
+            "quorate_files_replaced_fragments",
+            "Wrong fragments replaced by a deep scrub",
+            report.replaced,
+        ),
+    ]
+    .map(|(kind, name, help, value)| one(kind, name, help, value as i64))
 }
 
 fn of_folders(folders: &Folders) -> [Family; 2] {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_blocks::{BlockError, Capacity, MAX_BLOCK_BYTES, has_room};
+use quorate_blocks::{BlockError, Capacity, MAX_BLOCK_BYTES, has_room, has_room_in_reserve};
 use quorate_config::Config;
 use quorate_disks::{Folders, device};
 use quorate_volumes::{BlockId, Error, FreeSpace};
@@ -74,12 +74,16 @@ impl Disk {
         self.folders.contains(block.to_key())
     }
 
-    pub async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
+    /// With `may_use_reserve`, the block may take withheld space, and half of the reserve.
+    pub async fn write(&self, block: BlockId, data: Bytes, may_use_reserve: bool) -> Result<(), Error> {
         let _turn = self.writes.acquire().await;
         let pending = MAX_WRITES - self.writes.available_permits();
         let withheld = self.withheld();
-        let write = self.run(move |folders| {
-            folders.write(block.to_key(), &data, |path| can_take(path, pending, withheld))
+        let write = self.run(move |folders| match may_use_reserve {
+            true => folders.write_if(block.to_key(), &data, |path| {
+                has_room_in_reserve(path, (pending * data.len()) as u64)
+            }),
+            false => folders.write(block.to_key(), &data, |path| can_take(path, pending, withheld)),
         });
         self.unless_stalled(write).await?
     }

@@ -170,7 +170,11 @@ impl Host for VolumeHost {
     }
 
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>> {
-        Box::pin(self.disk.write(block, data))
+        Box::pin(self.disk.write(block, data, false))
+    }
+
+    fn write_block_into_reserve(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>> {
+        Box::pin(self.disk.write(block, data, true))
     }
 
     fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>> {

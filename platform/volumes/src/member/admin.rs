@@ -1,11 +1,13 @@
 //! Operator commands that run on all members. Each command waits until the work is done, however long that
 //! takes; [`Volumes::reports`] shows the progress.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use quorate_directory::levels;
 
 use super::volumes::Volumes;
+use crate::coding::CodingReport;
 use crate::error::Error;
 use crate::message::{Health, Report, Request, Response};
 use crate::tasks::within;
@@ -65,6 +67,53 @@ impl Volumes {
     pub async fn scrub_all(&self) {
         self.run_everywhere(&Request::Scrub, |_, now| !now.is_scrubbing).await;
         self.repair_all().await;
+    }
+
+    /// Like `scrub_all`, and replaces the fragments that differ from their stripes. Needs cluster level 7.
+    pub async fn scrub_all_deeply(&self) {
+        self.run_everywhere(&Request::DeepScrub, |_, now| !now.is_scrubbing).await;
+        self.repair_all().await;
+    }
+
+    /// Returns the reports on erasure coding of the members that answer within `limit_ms`.
+    pub async fn coding_reports(&self, limit_ms: Option<u64>) -> BTreeMap<u64, CodingReport> {
+        self.ask_coding(&Request::Coding, limit_ms).await
+    }
+
+    /// Makes every member that answers convert its blocks, whatever their age. That is repeated while it
+    /// gets anywhere, since one member's conversion can free the space that another's needs.
+    pub async fn convert_everywhere(&self) {
+        let mut left_bytes = u64::MAX;
+        loop {
+            for (member, asked) in self.ask_coding(&Request::Convert, None).await {
+                while let Ok(Response::Coding(now)) = self.ask(member, Request::Coding).await {
+                    let has_restarted = now.passes_begun < asked.passes_begun;
+                    if has_restarted || now.passes_ended > asked.passes_begun {
+                        break;
+                    }
+                    self.host.sleep(POLL_MS).await;
+                }
+            }
+            let reports = self.coding_reports(None).await;
+            let directory = self.host.directory();
+            let now_bytes =
+                reports.values().map(|it| it.unconverted_bytes(&directory)).fold(0, u64::saturating_add);
+            if now_bytes >= left_bytes || reports.values().all(|report| report.obstacle.is_none()) {
+                return;
+            }
+            left_bytes = now_bytes;
+        }
+    }
+
+    async fn ask_coding(&self, request: &Request, limit_ms: Option<u64>) -> BTreeMap<u64, CodingReport> {
+        if self.host.level() < levels::ERASURE_CODING {
+            return BTreeMap::new();
+        }
+        let report = |(member, answer)| match answer {
+            Ok(Response::Coding(report)) => Some((member, report)),
+            _ => None,
+        };
+        self.answers(request, limit_ms).await.into_iter().filter_map(report).collect()
     }
 
     async fn ask_all(&self, request: &Request) -> Vec<(u64, Option<Report>)> {

@@ -20,7 +20,7 @@ impl Volumes {
     /// Returns the background tasks with their names. None of them ends.
     pub fn workers(&self) -> Vec<(&'static str, Task<'static, ()>)> {
         alloc::vec![
-            ("repair", Box::pin(self.clone().run_repair())),
+            ("repair", Box::pin(race(self.clone().run_repair(), self.clone().run_conversion()))),
             ("scrub", Box::pin(self.clone().run_scrub())),
             ("watch", Box::pin(self.clone().watch())),
             ("clocks", Box::pin(self.clone().watch_clocks())),
@@ -40,15 +40,18 @@ impl Volumes {
             if has_volumes {
                 self.signal(|state| &mut state.first_volumes);
                 self.log_moves(&volumes, &mut moving);
-                self.hint_after_moves(&volumes, &mut generations);
+                self.hint_after_moves(&mut generations);
                 let up: Vec<u64> =
                     self.host.members().full_members().filter(|id| self.is_alive(*id)).collect();
                 self.report_free_space(&up);
                 // A change in the volumes, the live members or this member's disk may make a repair
                 // necessary, or let a stalled repair go on.
-                let now = (volumes, up, self.free_space_of(own));
+                let now = (volumes, up, self.free_space_of(own), directory.erasure().generation);
                 if seen.replace(now.clone()) != Some(now) {
                     self.schedule(|stale| stale.are_all_owners = true);
+                    if directory.erasure().generation > 0 {
+                        self.signal(|state| &mut state.conversion);
+                    }
                 }
                 if core::mem::replace(&mut has_failed, self.host.disk().failure.is_some()) != has_failed {
                     self.schedule(|stale| stale.is_everything = true);
@@ -60,24 +63,31 @@ impl Volumes {
                 if self.host.leads(FIRST_GROUP) {
                     // Limit the wait. Otherwise a member that has stopped answering would block this loop,
                     // which must keep checking the disks.
-                    race(self.settle_moves(), self.host.sleep(4 * WATCH_MS)).await;
+                    race(self.tend_directory(), self.host.sleep(4 * WATCH_MS)).await;
                 }
             }
             self.wait(|state| &mut state.directory, has_volumes.then_some(WATCH_MS)).await;
         }
     }
 
-    /// Tells the replicas of each moved volume to check for missing blocks of any owner. Until this member
-    /// learned of a move, it sent its uploads to the former replicas only. If such an upload was committed
-    /// after the new replicas had fetched the volume, the new replicas lack the upload's blocks.
+    async fn tend_directory(&self) {
+        self.settle_moves().await;
+        // If this fails, the next check retries it.
+        _ = self.add_coded_volumes().await;
+        self.remove_retired_volumes().await;
+    }
+
+    /// Tells the replicas of each moved plain volume to check for missing blocks of any owner. Until this
+    /// member learned of a move, it sent its uploads to the former replicas only. If such an upload was
+    /// committed after the new replicas had fetched the volume, the new replicas lack the upload's blocks.
     /// `generations` has each volume's generation as of the last call.
-    fn hint_after_moves(&self, volumes: &[DirectoryEntry], generations: &mut BTreeMap<u32, u64>) {
+    fn hint_after_moves(&self, generations: &mut BTreeMap<u32, u64>) {
         let has_moved = |volume: &&DirectoryEntry| {
             generations.insert(volume.id, volume.generation).is_some_and(|seen| seen != volume.generation)
         };
-        let replicas: BTreeSet<u64> =
-            volumes.iter().filter(has_moved).flat_map(|volume| &volume.replicas).copied().collect();
         let directory = self.host.directory();
+        let moved = directory.plain_volumes().map(|(_, volume)| volume).filter(has_moved);
+        let replicas: BTreeSet<u64> = moved.flat_map(|volume| &volume.replicas).copied().collect();
         for member in replicas {
             let owners = owners_in(&directory).map(|(.., id)| id);
             self.with_peer(member, |peer| peer.hints.extend(owners));

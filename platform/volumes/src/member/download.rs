@@ -1,30 +1,21 @@
 //! Reads a byte range from a sequence of blobs: from this member's disk if it has the blocks, otherwise from
-//! a replica of their volume.
+//! the members that have their copies or fragments.
 //!
 //! If a read from one member fails, the same bytes are requested from the others. Blobs never change, so
 //! every member returns the same bytes. A slow download asks the members to keep the blobs that it reads, in
 //! case the blobs' owner deletes them meanwhile.
 
-use alloc::collections::{BTreeSet, VecDeque};
-use alloc::vec::Vec;
+use alloc::collections::VecDeque;
 use core::ops::Range;
 
 use bytes::Bytes;
 use quorate_directory::levels;
 
+use super::reading::{Attempt, Experience, Section};
 use super::volumes::Volumes;
-use crate::blob::{Blob, BlockId};
+use crate::blob::Blob;
 use crate::error::Error;
-use crate::host::Call;
-use crate::message::{Request, Response};
-
-/// A part of a block.
-#[derive(Clone, Copy)]
-struct Section {
-    block: BlockId,
-    offset: u32,
-    length: u32,
-}
+use crate::message::Request;
 
 /// A read of a byte range from a sequence of blobs. See the [module](self).
 pub struct Download {
@@ -34,11 +25,10 @@ pub struct Download {
     /// of them.
     blobs: VecDeque<Blob>,
     range: Range<u64>,
-    asked: VecDeque<(Section, u64, Call)>,
+    asked: VecDeque<(Section, Attempt)>,
     max_asked: usize,
     max_section_bytes: u32,
-    /// Members that have left a read of this download unanswered. They are asked last.
-    silent: BTreeSet<u64>,
+    seen: Experience,
     /// When the download began, or when it last asked the members not to sweep the blobs that it reads.
     retained_ms: u64,
 }
@@ -55,7 +45,7 @@ impl Volumes {
             asked: VecDeque::new(),
             max_asked: self.options.read_blocks,
             max_section_bytes: u32::MAX,
-            silent: BTreeSet::new(),
+            seen: Experience::default(),
             retained_ms: self.now_ms(),
         }
     }
@@ -77,20 +67,26 @@ impl Download {
         while self.asked.len() < self.max_asked
             && let Some(section) = self.next_section()
         {
-            let source = self.volumes.sources(section.block, &self.silent).first().copied();
-            let source = source.unwrap_or_else(|| self.volumes.host.member());
-            self.volumes.note_request(source);
-            self.asked.push_back((section, source, self.volumes.host.call(source, section.request())));
+            self.asked.push_back((section, self.volumes.start_attempt(section, &self.seen)));
         }
-        let Some((section, source, call)) = self.asked.pop_front() else { return Ok(None) };
-        let data = match self.volumes.unless_suspected(source, call).await {
-            Ok(Response::Data(data)) => data,
-            result => {
-                self.silent.extend((result == Err(Error::OutcomeUnknown)).then_some(source));
-                self.volumes.read_anywhere(section, &mut self.silent).await?
-            }
+        let Some((section, attempt)) = self.asked.pop_front() else { return Ok(None) };
+        let data = match self.volumes.finish_attempt(attempt, &mut self.seen).await {
+            Some(data) => data,
+            None => self.read_again(section).await?,
         };
         if data.len() == section.length as usize { Ok(Some(data)) } else { Err(Error::Unreadable) }
+    }
+
+    async fn read_again(&mut self, section: Section) -> Result<Bytes, Error> {
+        let code = self.seen.code;
+        let data = self.volumes.read_currently(section, &mut self.seen).await?;
+        if self.seen.code != code {
+            // The blocks that are read ahead probably have that form, too.
+            for (section, attempt) in &mut self.asked {
+                *attempt = self.volumes.start_attempt(*section, &self.seen);
+            }
+        }
+        Ok(data)
     }
 
     fn retain_blobs(&mut self) {
@@ -118,58 +114,8 @@ impl Download {
         let length = length.min(most - at % block_bytes % most);
         self.range.start += length;
         let block = blob.id.block(self.owner, (at / block_bytes) as u32);
-        Some(Section { block, offset: (at % block_bytes) as u32, length: length as u32 })
-    }
-}
-
-impl Section {
-    fn request(self) -> Request {
-        Request::Read { block: self.block, offset: self.offset, length: self.length }
-    }
-}
-
-impl Volumes {
-    /// Returns the members that may have a block, the likeliest first. All connected members are included,
-    /// since a former replica may not have handed the block over yet.
-    fn sources(&self, block: BlockId, silent: &BTreeSet<u64>) -> Vec<u64> {
-        let (own, volume) = (self.host.member(), self.volume(block.volume).unwrap_or_default());
-        let (members, has_own) = (self.host.members(), self.host.has_block(block));
-        let mut sources: Vec<u64> =
-            members.iter().map(|member| member.id).filter(|member| self.is_up(*member)).collect();
-        sources.sort_by_cached_key(|&member| {
-            let turn = (member ^ block.nonce).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-            (
-                member != own || !has_own,
-                silent.contains(&member) || self.is_suspected(member),
-                // If this member has no known good copy, it comes after the other responsive members. It is
-                // still asked: it may have a copy that once failed to be read, and that may be the last copy.
-                member == own,
-                !volume.is_held_by(member),
-                volume.joining.contains(&member),
-                turn,
-            )
-        });
-        sources
-    }
-
-    async fn read_anywhere(&self, section: Section, silent: &mut BTreeSet<u64>) -> Result<Bytes, Error> {
-        // Ask all members twice. During the first pass, the block may move to a member that has been asked
-        // already. The second pass waits even for members that are suspected to hang.
-        for is_last_pass in [false, true] {
-            for member in self.sources(section.block, silent) {
-                let call = self.host.call(member, section.request());
-                match if is_last_pass { call.await } else { self.unless_suspected(member, call).await } {
-                    Ok(Response::Data(data)) => return Ok(data),
-                    Err(Error::OutcomeUnknown) => _ = silent.insert(member),
-                    _ => {}
-                }
-            }
-        }
-        Err(Error::Unreadable)
-    }
-
-    /// Fetches a whole block from any member.
-    pub(super) async fn fetch(&self, block: BlockId) -> Result<Bytes, Error> {
-        self.read_anywhere(Section { block, offset: 0, length: u32::MAX }, &mut BTreeSet::new()).await
+        let offset = at % block_bytes;
+        let block_bytes = block_bytes.min(blob.size - (at - offset)) as u32;
+        Some(Section { block, offset: offset as u32, length: length as u32, block_bytes })
     }
 }

@@ -5,12 +5,16 @@
 //! replicas with each other instead would bring deleted blocks back, and would not notice a block that all
 //! replicas have lost.
 //!
+//! Under erasure coding, a member lacks the pieces of every [form](super::forms) that a block does not have.
+//! So it first asks the others which of them it needs. Stripes that could not lose another fragment are
+//! repaired first.
+//!
 //! There is one exception. An owner without a majority cannot list its blobs, which would hold up the move of
 //! every volume. So after a while, a volume's new replica stops waiting for the list, and copies all blocks
 //! of that owner from the volume's other members. Any garbage among these blocks is removed when the owner is
 //! available again.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -18,7 +22,8 @@ use core::ops::Bound::{Excluded, Unbounded};
 
 use quorate_directory::levels;
 
-use super::owners::OwnerHandle;
+use super::forms::{CENSUS_BLOCKS, Form};
+use super::owners::{OwnerHandle, in_all_forms, sources_of};
 use super::rounds::Rounds;
 use super::volumes::Volumes;
 use crate::blob::{BlobId, BlockId};
@@ -48,6 +53,7 @@ impl Volumes {
         // Count the missing blocks before fetching any, so that the operator can see the progress.
         let mut lacking = Vec::new();
         for mut owner in answering {
+            self.retain_needed(owner.id, &mut rounds.of(owner.id).wanted).await;
             match self.find_wanted(rounds, &mut owner).await {
                 Ok(()) => lacking.extend((!rounds.of(owner.id).wanted.is_empty()).then_some(owner.id)),
                 Err(Error::NoSuchOwner) => _ = rounds.owners.remove(&owner.id),
@@ -59,8 +65,13 @@ impl Volumes {
         if is_news {
             self.host.log(Severity::Info, format_args!("repair begins: {before} blocks are missing here"));
         }
+        let has_coded = !self.host.directory().erasure().volumes.is_empty();
+        for owner in lacking.iter().filter(|_| has_coded) {
+            self.fetch_wanted(rounds, *owner, true).await;
+        }
         for owner in lacking {
-            self.fetch_wanted(rounds, owner).await;
+            self.fetch_wanted(rounds, owner, false).await;
+            self.retain_needed(owner, &mut rounds.of(owner).wanted).await;
         }
         let missing = self.publish_count(rounds);
         rounds.fetch_failed = missing;
@@ -80,23 +91,47 @@ impl Volumes {
         let mut volumes = Vec::from_iter(core::mem::take(&mut rounds.of(id).uncompared));
         volumes.retain(|volume| rounds.volumes.contains_key(volume));
         rounds.of(id).wanted.retain(|blob, _| volumes.binary_search(&blob.volume).is_err());
+        let directory = self.host.directory();
         let mut after = None;
         while !volumes.is_empty() {
             let begun_ms = self.now_ms();
-            let page = owner.blobs(volumes.clone(), after).await;
+            let page = owner.blobs(sources_of(&directory, &volumes), after).await;
             let page = page.inspect_err(|_| rounds.of(id).uncompared.extend(&volumes))?;
             let Some(&(last, _)) = page.last() else { break };
             after = Some(last);
-            volumes.retain(|volume| *volume >= last.volume);
             let blocks = page.iter().map(|(_, blocks)| *blocks as usize).sum();
-            rounds.of(id).wanted.extend(page.into_iter().filter(|it| !self.is_whole(id, it.0, it.1)));
+            let forms = |(blob, blocks)| in_all_forms(&directory, blob).map(move |blob| (blob, blocks));
+            let mut lacking =
+                BTreeMap::from_iter(page.into_iter().flat_map(forms).filter(|(blob, blocks)| {
+                    volumes.binary_search(&blob.volume).is_ok() && !self.is_whole(id, *blob, *blocks)
+                }));
+            self.retain_needed(id, &mut lacking).await;
+            rounds.of(id).wanted.extend(lacking);
+            volumes.retain(|volume| directory.source_volume(*volume) >= Some(last.volume));
             self.pace(rounds, blocks, begun_ms).await;
         }
         Ok(())
     }
 
-    /// Tries once to fetch each missing block of an owner.
-    async fn fetch_wanted(&self, rounds: &mut Rounds, owner: u32) {
+    /// Forgets the blobs of which this member needs nothing, because they have another form.
+    async fn retain_needed(&self, owner: u32, blobs: &mut BTreeMap<BlobId, u32>) {
+        let mut unneeded = BTreeSet::new();
+        let mut batch = Vec::new();
+        for (at, (blob, blocks)) in blobs.iter().enumerate() {
+            if self.has_forms(blob.volume) {
+                unneeded.insert(*blob);
+                batch.extend(self.missing_blocks(owner, *blob, *blocks));
+            }
+            if batch.len() >= CENSUS_BLOCKS || at + 1 == blobs.len() {
+                let needed = self.needed(core::mem::take(&mut batch), false).await;
+                needed.iter().for_each(|piece| _ = unneeded.remove(&piece.blob()));
+            }
+        }
+        blobs.retain(|blob, _| !unneeded.contains(blob));
+    }
+
+    /// Tries once to fetch each missing block of an owner, or only the [urgent](Self::needed) ones.
+    async fn fetch_wanted(&self, rounds: &mut Rounds, owner: u32, only_urgent: bool) {
         let mut after: core::ops::Bound<BlobId> = Unbounded;
         while self.can_write() {
             let mut batch = Vec::new();
@@ -110,6 +145,7 @@ impl Volumes {
             if batch.is_empty() {
                 break;
             }
+            let batch = self.needed(batch, only_urgent).await;
             self.fetch_all(batch.clone()).await;
             // These blobs are known to be committed, so they need not become candidates for garbage.
             self.state(|state| {
@@ -122,18 +158,31 @@ impl Volumes {
     /// Forgets the wanted blobs that are whole by now. Publishes the number of missing blocks in this
     /// member's `Report`, and returns it.
     fn publish_count(&self, rounds: &mut Rounds) -> u64 {
-        let mut missing = 0;
+        let mut by_volume = BTreeMap::<u32, u64>::new();
         for (owner, known) in &mut rounds.owners {
             known.wanted.retain(|blob, blocks| {
                 let count = self.missing_blocks(*owner, *blob, *blocks).count();
-                missing += count as u64;
+                *by_volume.entry(blob.volume).or_default() += count as u64;
                 count > 0
             });
         }
+        let missing = by_volume.values().sum();
+        let directory = self.host.directory();
+        by_volume.retain(|volume, count| *count > 0 && directory.coded_volume(*volume).is_some());
         let silent = self.silent_owners(rounds);
         let is_counted = rounds.owners.values().all(|known| known.uncompared.is_empty());
         let counted = is_counted.then(|| rounds.volumes.clone());
+        let is_compared = |id: &u32| rounds.owners.values().all(|known| !known.uncompared.contains(id));
+        let compared =
+            rounds.volumes.iter().filter(|(id, _)| directory.coded_volume(**id).is_some() && is_compared(id));
+        let compared = Vec::from_iter(compared.map(|(id, generation)| (*id, *generation)));
+        let is_held = |id: u32| directory.volume(id).is_some_and(|it| it.is_held_by(self.host.member()));
+        let held = BTreeSet::from_iter(directory.erasure().volumes.keys().copied().filter(|id| is_held(*id)));
         self.state(|state| {
+            let fragments = &mut state.coding.fragments;
+            fragments.complete.extend(compared);
+            fragments.complete.retain(|id, _| held.contains(id) && !by_volume.contains_key(id));
+            fragments.missing = by_volume;
             (state.report.missing, state.silent_owners, state.counted) = (missing, silent, counted)
         });
         missing
@@ -169,9 +218,12 @@ impl Volumes {
     /// only if they are alive.
     async fn copy_unlisted(&self, id: u32, owner: u32) -> Result<(), Error> {
         let own = self.host.member();
-        let Some(volume) = self.volume(id).filter(|volume| volume.joining.contains(&own)) else {
+        let form = Form::of(&self.host.directory(), id).filter(|form| form.entry.joining.contains(&own));
+        let Some((position, form)) = form.and_then(|form| Some((form.position_of(own)?, form))) else {
             return Ok(());
         };
+        let volume = &form.entry;
+        let mut result = Ok(());
         let leaving = volume.leaving.iter().filter(|member| self.is_alive(**member));
         for member in volume.replicas.iter().chain(leaving).filter(|member| **member != own) {
             let mut from = Some(BlockId { bucket: owner, ..BlockId::first_of(id) });
@@ -180,13 +232,24 @@ impl Volumes {
                     return Err(Error::Unavailable);
                 };
                 from = blocks.last().map(|last| last.next());
+                blocks.iter_mut().for_each(|piece| *piece = form.piece(form.block(*piece), position));
+                blocks.dedup();
                 blocks.retain(|block| !self.host.has_block(*block));
-                if !self.fetch_all(blocks).await.is_empty() {
-                    return Err(Error::Unreadable);
+                let failed = self.fetch_all(blocks).await;
+                if !failed.is_empty() && !self.are_remnants(&form, failed).await {
+                    result = Err(Error::Unreadable);
                 }
             }
         }
-        Ok(())
+        result
+    }
+
+    /// Returns true if these are fragments of blocks that nobody can read, as those of a half-swept blob.
+    async fn are_remnants(&self, form: &Form, pieces: Vec<BlockId>) -> bool {
+        let Some(coded) = &form.coded else { return false };
+        let blocks = Vec::from_iter(pieces.into_iter().map(|piece| form.block(piece)));
+        let census = self.census(Form::all(&self.host.directory(), coded.source), &blocks, None).await;
+        self.can_write() && census.is_unanimous() && blocks.iter().all(|block| census.spare(*block).is_none())
     }
 
     fn can_write(&self) -> bool {
@@ -212,11 +275,17 @@ impl Volumes {
         let fetch = |block: BlockId| async move {
             if self.can_write()
                 && let Ok(data) = self.fetch(block).await
-                && self.write(block, data).await.is_ok()
+                && self.write(block, data, false).await.is_ok()
             {
                 self.state(|state| {
                     state.report.fetched += 1;
                     state.report.missing = state.report.missing.saturating_sub(1);
+                    state
+                        .coding
+                        .fragments
+                        .missing
+                        .entry(block.volume)
+                        .and_modify(|count| *count = count.saturating_sub(1));
                 });
             }
         };

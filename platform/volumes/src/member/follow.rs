@@ -4,6 +4,9 @@
 //! garbage. After a gap, the whole list is compared. The new position is taken before that comparison, so a
 //! change during it is seen afterwards.
 //!
+//! A new blob has no fragments yet, and none is sent without this member's confirmation. So fragments are
+//! wanted only after a comparison.
+//!
 //! Below cluster level 7, an owner only counts its changes, and each new count is treated like a gap.
 
 use alloc::collections::BTreeSet;
@@ -30,7 +33,10 @@ impl Volumes {
         let take = |owner: OwnerHandle| (rounds.owners.remove(&owner.id).unwrap_or_default(), owner);
         let asked: Vec<_> = asked.into_iter().map(take).collect();
         let held = &rounds.held;
-        let own = &BTreeSet::from_iter(rounds.volumes.keys().copied());
+        let directory = self.host.directory();
+        let own = &BTreeSet::from_iter(
+            rounds.volumes.keys().copied().filter(|id| directory.coded_volume(*id).is_none()),
+        );
         let ask = |(mut known, mut owner): (Known, OwnerHandle)| async move {
             let result = match self.follow(&mut owner, &mut known, held, own).await {
                 Err(Error::NotAllUpgraded) => self.follow_count(&mut owner, &mut known, held).await,
@@ -90,7 +96,10 @@ impl Volumes {
                 known.compare(held);
             }
             for BlobChange { blob, blocks } in page.changes.into_iter().flatten() {
-                known.wanted.remove(&blob);
+                // A comparison that began after the commit may want its fragments already.
+                if blocks == 0 || own.contains(&blob.volume) {
+                    known.wanted.remove(&blob);
+                }
                 known.candidates.remove(&blob);
                 if blocks == 0 {
                     known.candidates.extend(self.stored_blocks(owner.id, blob).next().map(|_| (blob, None)));
@@ -134,13 +143,20 @@ impl Volumes {
         self.missing_blocks(owner, blob, blocks).next().is_none()
     }
 
+    /// Returns the copies or fragments of a blob that this member lacks, whether or not they are needed.
     pub(super) fn missing_blocks(
         &self,
         owner: u32,
         blob: BlobId,
         blocks: u32,
     ) -> impl Iterator<Item = BlockId> {
-        (0..blocks).map(move |index| blob.block(owner, index)).filter(|block| !self.host.has_block(*block))
+        let position =
+            self.host.directory().coded_volume(blob.volume).map(|it| it.position_of(self.host.member()));
+        let piece = move |index| match position {
+            Some(position) => Some(blob.block(owner, index).fragment(blob.volume, position?)),
+            None => Some(blob.block(owner, index)),
+        };
+        (0..blocks).filter_map(piece).filter(|piece| !self.host.has_block(*piece))
     }
 
     /// Returns the blocks of a blob that are on this disk, including damaged ones.

@@ -8,6 +8,9 @@
 //!   asked to keep it.
 //! * The owner was deleted: the directory has allocated the owner's id, but no longer lists the owner.
 //!
+//! Fragments are garbage when their blob is, or when the directory records that their volume was removed. Too
+//! few fragments are never a reason to remove the rest.
+//!
 //! The query is made only for *candidates*: blobs that were deleted, and blobs on this disk that are not
 //! known to be committed. No block is removed while its owner does not answer.
 
@@ -16,7 +19,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::owners::OwnerHandle;
+use super::owners::{OwnerHandle, in_all_forms};
 use super::rounds::{Known, Rounds};
 use super::volumes::Volumes;
 use crate::blob::{BlobId, BlockId};
@@ -49,7 +52,7 @@ impl Volumes {
         of: &mut [OwnerHandle],
     ) -> Result<(), String> {
         let mut removed = 0;
-        let mut result = self.remove_deleted_owners(&mut removed).await;
+        let mut result = self.remove_deleted(&mut removed).await;
         self.spare_retained(rounds);
         for owner in of {
             let swept = match self.find_candidates(rounds, owner).await {
@@ -64,7 +67,8 @@ impl Volumes {
         result
     }
 
-    async fn remove_deleted_owners(&self, removed: &mut u64) -> Result<(), String> {
+    /// Removes the blocks of deleted owners, and the fragments of removed volumes.
+    async fn remove_deleted(&self, removed: &mut u64) -> Result<(), String> {
         // The list and `last_id` must come from the same copy of the directory: an owner whose id is
         // allocated but not listed has been deleted.
         let directory = self.host.directory();
@@ -73,6 +77,13 @@ impl Volumes {
         let mut from = Some(BlockId::default());
         while let Some(page) = self.page_of(&mut from, is_deleted) {
             self.remove(page, removed).await?;
+        }
+        for volume in
+            Vec::from_iter(self.stored_volumes().filter(|id| directory.erasure().removed.contains(id)))
+        {
+            while let page @ [_, ..] = &self.blocks_of(BlockId::first_of(volume), PAGE_BLOCKS)[..] {
+                self.remove(page.into(), removed).await?;
+            }
         }
         Ok(())
     }
@@ -154,7 +165,10 @@ impl Volumes {
 
     /// Restarts the grace period of the blobs that downloads have asked to keep.
     fn spare_retained(&self, rounds: &mut Rounds) {
-        for (owner, blob) in self.state(|state| core::mem::take(&mut state.retained)) {
+        let directory = self.host.directory();
+        let retained = self.state(|state| core::mem::take(&mut state.retained));
+        let forms = |(owner, blob)| in_all_forms(&directory, blob).map(move |blob| (owner, blob));
+        for (owner, blob) in retained.into_iter().flat_map(forms) {
             if let Some(since) = rounds.owners.get_mut(&owner).and_then(|it| it.candidates.get_mut(&blob)) {
                 *since = None;
             }

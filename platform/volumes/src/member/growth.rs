@@ -37,7 +37,7 @@ impl Volumes {
             return Ok(());
         }
         // A plan from a stale directory is refused, because its first name is taken.
-        let count = directory.of_kind(GroupKind::Volume).count();
+        let count = directory.plain_volumes().count();
         let names = (count..count + added).map(|number| number.to_string()).collect();
         match self.create_groups(GroupKind::Volume, names).await {
             Err(Error::NameTaken) => return Ok(()),
@@ -55,7 +55,7 @@ impl Volumes {
         let is_full = |member: &u64| !self.free_space_of(*member).for_blocks;
         let usable = BTreeSet::from_iter(members.full_members().filter(|it| self.is_up(*it) && !is_full(it)));
         let slow = BTreeSet::from_iter(usable.iter().copied().filter(|member| self.is_slow(*member)));
-        let writable = Vec::from_iter(directory.of_kind(GroupKind::Volume).filter_map(|(_, volume)| {
+        let writable = Vec::from_iter(directory.plain_volumes().filter_map(|(_, volume)| {
             let among = |some: &BTreeSet<u64>| volume.replicas.iter().filter(|it| some.contains(*it)).count();
             let count = among(&usable);
             (count >= majority(volume)).then(|| (volume.replicas.len() - count + among(&slow), volume.id))

@@ -2,8 +2,11 @@
 
 use alloc::collections::BTreeMap;
 
+use quorate_group::cluster::report::FragmentsReport;
+
 use super::volumes::Volumes;
 use super::writer::GRACE_MS;
+use crate::coding::CodingReport;
 use crate::host::DiskState;
 use crate::message::{Health, Report};
 use crate::state::Peer;
@@ -19,6 +22,24 @@ impl Volumes {
     /// Returns the total bytes of this member's blocks in each volume.
     pub fn bytes_by_volume(&self) -> BTreeMap<u32, u64> {
         self.host.bytes_by_volume()
+    }
+
+    pub fn coding_report(&self) -> CodingReport {
+        let (_, fragments) = self.missing_by_form();
+        CodingReport {
+            volume_bytes: self.bytes_by_volume(),
+            fragments,
+            ..self.state(|state| state.coding.clone())
+        }
+    }
+
+    /// Returns the number of copies that this member lacks, and the state of its fragments.
+    pub fn missing_by_form(&self) -> (u64, FragmentsReport) {
+        self.state(|state| {
+            let mut fragments = state.coding.fragments.clone();
+            fragments.complete.retain(|volume, _| !state.stale.doubts(*volume));
+            (state.report.missing.saturating_sub(fragments.missing.values().sum()), fragments)
+        })
     }
 
     /// Returns the bytes of the lists of blobs and of changes that this member has exchanged with owners.

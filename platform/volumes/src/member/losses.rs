@@ -1,12 +1,13 @@
 //! Finds the blobs that cannot be read whole, because one of their blocks is on no running member.
 //!
 //! The replicas of a volume are first asked which blocks they lack. They can answer without reading their
-//! disks. If no replica confirms that it has a block, all members are then asked for that block, as in a
-//! download.
+//! disks. If neither a copy nor enough fragments of a block are confirmed, all members are then asked for
+//! that block, as in a download.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use super::reading::{Experience, Section};
 use super::volumes::Volumes;
 use crate::blob::{Blob, BlobId, BlockId};
 use crate::message::{Request, Response};
@@ -23,24 +24,32 @@ impl Volumes {
             by_volume.entry(blob.id.volume).or_default().push(blob);
         }
         let mut unreadable = BTreeSet::new();
+        let is_refreshed = &mut false;
         for (volume, blobs) in by_volume {
             let mut batch = Vec::new();
             for blob in blobs {
                 for index in 0..blob.block_count() {
                     batch.push(blob.id.block(owner, index));
                     if batch.len() == BATCH_BLOCKS {
-                        self.examine(volume, core::mem::take(&mut batch), &mut unreadable).await;
+                        self.examine(volume, core::mem::take(&mut batch), &mut unreadable, is_refreshed)
+                            .await;
                     }
                 }
             }
-            self.examine(volume, batch, &mut unreadable).await;
+            self.examine(volume, batch, &mut unreadable, is_refreshed).await;
         }
         unreadable
     }
 
     /// Checks `blocks`, all of one volume. For each block that no member can read, adds its blob to
-    /// `unreadable`.
-    async fn examine(&self, volume: u32, mut blocks: Vec<BlockId>, unreadable: &mut BTreeSet<BlobId>) {
+    /// `unreadable`. The directory is brought up to date before the first block counts as lost.
+    async fn examine(
+        &self,
+        volume: u32,
+        mut blocks: Vec<BlockId>,
+        unreadable: &mut BTreeSet<BlobId>,
+        is_refreshed: &mut bool,
+    ) {
         for member in self.volume(volume).unwrap_or_default().replicas {
             if !blocks.is_empty()
                 && let Ok(Response::Blocks(lacking)) = self.ask(member, Request::Lacks(blocks.clone())).await
@@ -48,8 +57,14 @@ impl Volumes {
                 blocks = lacking;
             }
         }
-        for block in blocks {
-            if !unreadable.contains(&block.blob()) && self.fetch(block).await.is_err() {
+        if !blocks.is_empty() && !core::mem::replace(is_refreshed, true) {
+            self.refresh_directory().await;
+        }
+        for block in self.without_stripe(blocks, None).await {
+            let seen = &mut Experience::default();
+            if !unreadable.contains(&block.blob())
+                && self.read_anywhere(Section::whole(block), seen).await.is_err()
+            {
                 unreadable.insert(block.blob());
             }
         }

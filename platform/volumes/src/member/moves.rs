@@ -8,17 +8,16 @@
 //!    that replica's copy by reading it.
 //! 3. The first group's leader tells the directory that the move has settled.
 //!
-//! While a member hands over a volume, it does not confirm to others that it has any block of that volume. So
-//! if two members each believe that the other is a replica, at most one of them removes a block. No block is
-//! lost, however stale their directories are and however moves overlap. An error or a missing answer is not a
-//! confirmation.
+//! A member [marks](super::confirmation) the blocks that it is handing over, so no block is lost, however
+//! moves overlap. An error or a missing answer is not a confirmation. Fragments are handed over to
+//! [the holder of their position](super::fragment_moves).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use quorate_directory::{DirectoryChange, DirectoryEntry, GroupKind, Move};
+use quorate_directory::{Directory, DirectoryChange, DirectoryEntry, GroupKind, Move};
 
 use super::rounds::Rounds;
 use super::volumes::Volumes;
@@ -45,7 +44,11 @@ impl Volumes {
         let (mut next, mut result) = (Some(0), Ok(()));
         while let Some(first) = next.and_then(|id| self.host.blocks(BlockId::first_of(id), 1).pop()) {
             next = first.volume.checked_add(1);
-            result = self.hand_over(rounds, first.volume).await.and(result);
+            let is_coded = self.host.directory().coded_volume(first.volume).is_some();
+            result = match is_coded {
+                true => self.hand_over_fragments(rounds, first.volume).await.and(result),
+                false => self.hand_over(rounds, first.volume).await.and(result),
+            };
         }
         result
     }
@@ -53,31 +56,22 @@ impl Volumes {
     async fn hand_over(&self, rounds: &mut Rounds, id: u32) -> Result<(), String> {
         let is_others = |volume: &DirectoryEntry| !volume.replicas.contains(&self.host.member());
         let mut count = 0;
-        while let Some(volume) = self.volume(id).filter(is_others) {
+        let plain = |directory: &Directory| {
+            directory.volume(id).filter(|_| directory.coded_volume(id).is_none()).cloned()
+        };
+        while let Some(volume) = plain(&self.host.directory()).filter(is_others) {
             let blocks = self.blocks_of(BlockId::first_of(id), PAGE_BLOCKS);
             if blocks.is_empty() {
                 break;
             }
-            // Wait until the new replicas have fetched their blocks. Otherwise a block could be transferred
-            // twice: fetched by them, and sent from here.
-            for member in &volume.joining {
-                if self.ask_moved(*member, [id].into(), Vec::new()).await.is_empty() {
-                    return Err(format!(
-                        "member {} has not fetched its new volumes yet",
-                        self.name_of(*member)
-                    ));
-                }
-            }
+            self.check_joining(&volume).await?;
             if count == 0 {
                 self.host.log(Severity::Info, format_args!("the hand-over of volume {id} begins"));
             }
             count += blocks.len();
             // If the volume comes back before the next round, that round must treat it as new.
             rounds.volumes.remove(&id);
-            self.state(|state| state.handing_over = Some(id));
-            let removed = self.confirm_and_remove(&volume.replicas, blocks).await;
-            self.state(|state| state.handing_over = None);
-            removed?;
+            self.confirm_and_remove(&volume.replicas, blocks).await?;
             self.keep_up(rounds).await;
         }
         if count > 0 {
@@ -86,7 +80,19 @@ impl Volumes {
         Ok(())
     }
 
+    /// Fails until the new replicas have fetched their blocks. Otherwise a block could be transferred twice:
+    /// fetched by them, and sent from here.
+    pub(super) async fn check_joining(&self, volume: &DirectoryEntry) -> Result<(), String> {
+        for member in &volume.joining {
+            if self.ask_moved(*member, [volume.id].into(), Vec::new()).await.is_empty() {
+                return Err(format!("member {} has not fetched its new volumes yet", self.name_of(*member)));
+            }
+        }
+        Ok(())
+    }
+
     async fn confirm_and_remove(&self, replicas: &[u64], blocks: Vec<BlockId>) -> Result<(), String> {
+        let _marks = self.mark(&blocks);
         if replicas.is_empty() {
             return Err("a volume has no replica".into());
         }

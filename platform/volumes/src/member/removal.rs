@@ -9,16 +9,20 @@
 //! copies. A [hand-over](super::moves) uses the same rule. If only one replica stays, its copies are also
 //! read, to verify them.
 //!
+//! No other member has the fragments of this member's positions. So one that has any must be drained first.
+//!
 //! A dead member cannot do this, but must still be removable. In that case this module only counts and
-//! reports the blocks that have no copy on another member.
+//! reports the blocks that have neither a copy nor enough fragments on other members.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use quorate_directory::{DirectoryEntry, GroupKind, levels};
 
 use super::fetch::Listed;
+use super::forms::Form;
+use super::fragment_moves::pages_by_position;
+use super::owners::sources_of;
 use super::volumes::Volumes;
 use crate::blob::BlockId;
 use crate::error::Error;
@@ -134,7 +138,14 @@ impl Volumes {
         while let Some(first) = self.host.blocks(from, 1).pop() {
             let page = self.blocks_of(first, PAGE_BLOCKS);
             from = page.last().unwrap_or(&first).next();
-            self.secure(&self.volume(first.volume).ok_or(Error::Unconfirmed)?, &page).await?;
+            let form = Form::of(&self.host.directory(), first.volume).ok_or(Error::Unconfirmed)?;
+            if form.coded.is_none() {
+                self.secure(&form.entry, &page).await?;
+                continue;
+            }
+            for fragments in pages_by_position(&page) {
+                self.supply_fragments(&form, fragments).await.1.map_err(|_| Error::Unconfirmed)?;
+            }
         }
         Ok(())
     }
@@ -174,18 +185,20 @@ impl Volumes {
             && self.count_without_copy(member).await == Some(0)
     }
 
-    /// Counts the blocks in a member's volumes for which no other replica confirms a copy. Only blocks that
-    /// an owner lists are counted. Returns `None` if an owner does not answer.
+    /// Counts the blocks in a member's volumes for which the others confirm neither a copy nor a stripe. Only
+    /// blocks that an owner lists are counted. Returns `None` if an owner does not answer.
     async fn count_without_copy(&self, member: u64) -> Option<u64> {
         let directory = self.host.directory();
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
-        let held: BTreeSet<u32> = volumes.filter(|it| it.is_held_by(member)).map(|it| it.id).collect();
-        let (held, mut count) = (Vec::from_iter(held), 0);
+        let held = Vec::from_iter(volumes.filter(|it| it.is_held_by(member)).map(|it| it.id));
+        let held = sources_of(&directory, &held);
+        let mut count = 0;
         for mut owner in self.known_owners().into_iter().filter(|_| !held.is_empty()) {
             let mut pages = Listed::new(&held);
             while let Some(page) = pages.next(&mut owner).await {
                 for blocks in page.chunk_by(|a, b| a.volume == b.volume) {
-                    count += self.unconfirmed(blocks.into(), member).await.len() as u64;
+                    let without_copy = self.unconfirmed(blocks.into(), member).await;
+                    count += self.without_stripe(without_copy, Some(member)).await.len() as u64;
                 }
             }
             if pages.has_failed {

@@ -9,6 +9,7 @@
 //! | at intervals | the owners that may have changed | nothing |
 //! | after a [hint](super::heartbeat) about missed blocks | their owner | nothing |
 //! | a volume moves, or the connections or the free space change | every owner | a volume that is new here |
+//! | a coded volume moves | every owner | that volume |
 //! | the scrub reads a volume | every owner | that volume |
 //! | a read has failed | the block's owner | its list for the block's volume |
 //! | an owner's changes have a gap, or it was recovered | that owner | its list |
@@ -95,12 +96,18 @@ impl Volumes {
             if !state.stale.is_empty() {
                 state.counted = None;
             }
+            state.coding.fragments.complete.retain(|volume, _| !state.stale.doubts(*volume));
+            state.searched.retain(|_, _| !state.stale.is_everything);
             (take(&mut state.stale), take(&mut state.written), take(&mut state.scrubbed))
         });
         let own = self.own_volumes();
         let held: BTreeSet<u32> = own.keys().copied().chain(self.stored_volumes()).collect();
         compared.retain(|volume| held.contains(volume));
-        compared.extend(own.keys().filter(|volume| !rounds.volumes.contains_key(volume)));
+        let directory = self.host.directory();
+        // A coded volume may have moved away and back, and meanwhile another member got this one's fragments.
+        let is_same = |id: &u32, seen: &u64| *seen == own[id] || directory.coded_volume(*id).is_none();
+        let is_known = |id: &u32| rounds.volumes.get(id).is_some_and(|seen| is_same(id, seen));
+        compared.extend(own.keys().filter(|id| !is_known(id)));
         compared.extend(held.iter().filter(|volume| stale.is_everything || !rounds.held.contains(volume)));
         stale.are_all_owners |= stale.is_everything || own != rounds.volumes;
         rounds.volumes = own;
@@ -110,7 +117,6 @@ impl Volumes {
         if is_survey_due {
             rounds.next_survey_ms = self.now_ms() + self.options.repair_ms;
         }
-        let directory = self.host.directory();
         let mut before = take(&mut rounds.owners);
         let mut asked = Vec::new();
         for owner in self.known_owners() {
@@ -146,7 +152,7 @@ impl Volumes {
     }
 
     /// Returns the volumes of which this member has blocks.
-    fn stored_volumes(&self) -> impl Iterator<Item = u32> {
+    pub(super) fn stored_volumes(&self) -> impl Iterator<Item = u32> {
         let from = |volume| Some(self.host.blocks(BlockId::first_of(volume), 1).pop()?.volume);
         core::iter::successors(from(0), move |last: &u32| from(last.checked_add(1)?))
     }

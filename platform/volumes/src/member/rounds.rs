@@ -2,7 +2,7 @@
 //!
 //! As of an owner's `position`, two invariants hold:
 //! 1. Each committed blob of this member's volumes is whole on this disk, or is in `wanted`, or its volume
-//!    is in `uncompared`.
+//!    is in `uncompared`, or it has [another form](super::forms).
 //! 2. Each blob on this disk is committed, or is in `candidates` or among the recent writes, or its volume
 //!    is in `unswept`.
 //!

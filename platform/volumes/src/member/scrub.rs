@@ -1,6 +1,9 @@
 //! The *scrub*: reads blocks only to verify them, so that damage is repaired while other replicas are still
 //! intact.
 //!
+//! A *deep* scrub also decodes the stripe of each fragment, encodes it again, and compares. That finds a
+//! fragment that was wrong before it got its checksums. It reads `k` times as much, over the network.
+//!
 //! Wall-clock time is divided into *turns*, one for each initial volume. A member saves its position, resumes
 //! from there after a restart, and catches up on the turns that it has missed. Added volumes share these
 //! turns. Shorter turns would be numbered differently, so that each growth would skip or repeat volumes.
@@ -10,10 +13,12 @@ use alloc::vec::Vec;
 
 use quorate_directory::{Directory, GroupKind};
 
+use super::forms::Form;
 use super::volumes::Volumes;
 use crate::blob::BlockId;
 use crate::error::Error;
 use crate::host::{ScrubPosition, Severity};
+use crate::message::Report;
 
 const PAGE_BLOCKS: usize = 256;
 
@@ -49,6 +54,17 @@ impl Volumes {
                 self.state(|state| state.report.is_scrubbing = state.scrub.is_set);
             }
         }
+    }
+
+    pub(super) fn request_scrub(&self, is_deep: bool) -> Report {
+        self.state(|state| {
+            // A deep scrub that is running begins again, and must stay deep.
+            state.is_scrub_deep = is_deep || (state.is_scrub_deep && state.report.is_scrubbing);
+            state.report.is_scrubbing = true;
+            state.report.scrubbed = 0;
+        });
+        self.signal(|state| &mut state.scrub);
+        self.report()
     }
 
     fn is_scrub_asked(&self) -> bool {
@@ -104,6 +120,9 @@ impl Volumes {
             from = last.next();
             for block in page {
                 let is_verified = self.verify(block, &mut tally).await;
+                if self.state(|state| state.is_scrub_deep) {
+                    self.compare_with_stripe(block).await;
+                }
                 self.state(|state| state.report.scrubbed += u64::from(is_verified));
             }
         }
@@ -124,6 +143,23 @@ impl Volumes {
         is_verified
     }
 
+    /// Replaces a fragment if it differs from that of a block which has passed its checksum.
+    async fn compare_with_stripe(&self, piece: BlockId) -> Option<()> {
+        let form = Form::of(&self.host.directory(), piece.volume).filter(|form| form.coded.is_some())?;
+        let own = self.read(piece, 0, u32::MAX).await.ok()?;
+        let stripe = form.encode(self.decode(&form, form.block(piece)).await?);
+        let right = stripe.into_iter().nth(piece.position().into()).filter(|right| *right != own)?;
+        self.host.log(Severity::Warning, format_args!("a wrong fragment is replaced: {piece:?}"));
+        // A disk keeps the bytes that it has under an id. If the write fails, repair rebuilds the fragment.
+        let _marks = self.mark(&[piece]);
+        self.host.remove_blocks([piece].into()).await.ok()?;
+        if self.write(piece, right, true).await.is_err() {
+            self.schedule(|stale| _ = stale.damaged.insert((piece.bucket, piece.volume)));
+        }
+        self.state(|state| state.coding.replaced += 1);
+        Some(())
+    }
+
     fn log_tally(&self, what: &str, Tally { sound, damaged, unreadable }: &Tally) {
         let severity = if damaged + unreadable == 0 { Severity::Info } else { Severity::Warning };
         self.host
@@ -134,7 +170,10 @@ impl Volumes {
 /// Distributes the volumes over at most `count` turns. A volume keeps its turn when others are added.
 fn volumes_by_turn(directory: &Directory, count: usize) -> Vec<Vec<u32>> {
     let mut volumes = Vec::from_iter(directory.of_kind(GroupKind::Volume));
-    volumes.sort_by_key(|(name, _)| name.parse::<usize>().ok().filter(|number| *number >= count));
+    let is_added = |name: &str, id| {
+        directory.coded_volume(id).is_some() || name.parse().is_ok_and(|it: usize| it >= count)
+    };
+    volumes.sort_by_key(|(name, volume)| is_added(name, volume.id).then_some(volume.id));
     let count = count.max(1).min(volumes.len());
     (0..count).map(|turn| volumes[turn..].iter().step_by(count).map(|(_, it)| it.id).collect()).collect()
 }

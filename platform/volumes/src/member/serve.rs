@@ -22,13 +22,20 @@ impl Volumes {
     pub async fn serve(&self, request: Request) -> Result<Response, Error> {
         Ok(match request {
             Request::Clock => Response::Clock { wall_ms: self.wall_ms() },
-            Request::Store { block, data } => self.store(block, data).await.map(|()| Response::Done)?,
+            Request::Store { block, data } => self.store(block, data, false).await?,
+            Request::StoreInReserve { block, data } => {
+                self.store(block, data, self.will_free_space()).await?
+            }
+            Request::Compare { owner, volume } => {
+                self.schedule(|stale| _ = stale.damaged.insert((owner, volume)));
+                Response::Done
+            }
             Request::Derive { block, block_bytes, source } => {
                 let data = self.derive(block, block_bytes, source).await.ok_or(Error::NotHere)?;
-                self.store(block, data).await.map(|()| Response::Done)?
+                self.store(block, data, false).await?
             }
             Request::Read { block, offset, length } => {
-                Response::Data(self.read(block, offset, length).await?)
+                self.read(block, offset, length).await.map(Response::Data)?
             }
             Request::Lacks(blocks) => Response::Blocks(self.missing_of(blocks)?),
             Request::Moved { joining, leaving } => Response::Volumes(self.moved(joining, leaving).await?),
@@ -48,11 +55,12 @@ impl Volumes {
                 self.schedule(|stale| stale.is_everything = true);
                 Response::Report(report)
             }
-            Request::Scrub => {
-                self.state(|state| (state.report.is_scrubbing, state.report.scrubbed) = (true, 0));
-                self.signal(|state| &mut state.scrub);
-                Response::Report(self.report())
-            }
+            Request::Scrub => Response::Report(self.request_scrub(false)),
+            Request::DeepScrub => Response::Report(self.request_scrub(true)),
+            Request::Checksums(pieces) => Response::Checksums(self.checksums(pieces).await?),
+            Request::Emptied(volumes) => Response::Volumes(self.emptied(volumes)),
+            Request::Coding => Response::Coding(self.coding_report()),
+            Request::Convert => Response::Coding(self.request_conversion()),
             Request::Heartbeat { missed } => {
                 missed.into_iter().for_each(|owner| self.schedule(|stale| _ = stale.owners.insert(owner)));
                 Response::Health(self.health())
@@ -64,11 +72,7 @@ impl Volumes {
                 self.state(|state| state.removals.remove(&attempt));
                 Response::Done
             }
-            Request::Blocks(from) => {
-                let mut blocks = self.blocks_of(from, PAGE_BLOCKS);
-                blocks.retain(|block| block.bucket == from.bucket);
-                Response::Blocks(blocks)
-            }
+            Request::Blocks(from) => Response::Blocks(self.page_of_owner(from)),
             Request::Retain { owner, blobs } => {
                 self.state(|state| state.retained.extend(blobs.into_iter().map(|blob| (owner, blob))));
                 Response::Done
@@ -76,13 +80,16 @@ impl Volumes {
         })
     }
 
-    /// Returns true if this member may confirm to others that it holds blocks of `volume`. For that, the
-    /// member must be a replica of the volume, must not be handing the volume over, and must not be under
-    /// removal.
-    fn is_keeping(&self, volume: u32) -> bool {
-        self.volume(volume).is_some_and(|volume| volume.replicas.contains(&self.host.member()))
-            && self.state(|state| state.handing_over != Some(volume))
-            && !self.is_being_removed()
+    fn page_of_owner(&self, from: BlockId) -> Vec<BlockId> {
+        let mut blocks = self.blocks_of(from, PAGE_BLOCKS);
+        blocks.retain(|block| block.bucket == from.bucket);
+        blocks
+    }
+
+    /// Returns true if this member has pieces that a conversion will remove.
+    fn will_free_space(&self) -> bool {
+        let directory = self.host.directory();
+        self.stored_volumes().any(|volume| directory.is_outdated(volume))
     }
 
     async fn derive(&self, block: BlockId, block_bytes: u32, source: Bytes) -> Option<Bytes> {
@@ -91,41 +98,39 @@ impl Volumes {
         Some(blob.slice_ref(data))
     }
 
-    async fn store(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
-        if !self.is_keeping(block.volume) {
+    async fn store(&self, block: BlockId, data: Bytes, may_use_reserve: bool) -> Result<Response, Error> {
+        if !self.is_keeping(block) {
             // The sender may know of a move before this member does.
             self.host.confirm_directory().await?;
         }
-        if self.is_keeping(block.volume) {
-            self.write(block, data).await?;
+        if self.is_keeping(block) {
+            self.write(block, data, may_use_reserve).await?;
         }
         // Check again, since the volume may have moved away during the write. Once this member has reported
         // that it holds nothing of the volume, it must not acknowledge another block of it.
-        if self.missing_of([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
-    }
-
-    /// Returns those of `blocks` that this member lacks. All must belong to one volume. The caller concludes
-    /// that this member holds the remaining blocks, and may remove its own copies of them.
-    ///
-    /// Fails with `NotHere` unless `is_keeping` is true for the volume. So this member confirms no block
-    /// while it is itself handing the volume over to another member.
-    fn missing_of(&self, mut blocks: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
-        if !blocks.first().is_none_or(|block| self.is_keeping(block.volume)) {
-            return Err(Error::NotHere);
-        }
-        blocks.retain(|block| !self.host.has_block(*block));
-        Ok(blocks)
+        if self.missing_of([block].into())?.is_empty() { Ok(Response::Done) } else { Err(Error::NotHere) }
     }
 
     /// Writes a block to the local disk. The future must be polled to completion. If the future is dropped,
     /// the write counts as pending for ever, and the disk is reported as stalled.
-    pub(super) async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
+    pub(super) async fn write(
+        &self,
+        block: BlockId,
+        data: Bytes,
+        may_use_reserve: bool,
+    ) -> Result<(), Error> {
         let now = self.now_ms();
         self.state(|state| {
             state.writes.progress_ms = if state.writes.count == 0 { now } else { state.writes.progress_ms };
             state.writes.count += 1;
         });
-        let written = self.host.write_block(block, data).await;
+        let written = match may_use_reserve {
+            true => self.host.write_block_into_reserve(block, data).await,
+            false => self.host.write_block(block, data).await,
+        };
+        if !self.is_holder(block) {
+            self.state(|state| state.searched.remove(&block.volume));
+        }
         let now = self.now_ms();
         self.state(|state| {
             (state.writes.count, state.writes.progress_ms) = (state.writes.count - 1, now);

@@ -6,6 +6,7 @@
 //! have names that break these rules, so these calls cannot reach them.
 
 mod buckets;
+mod erasure;
 mod keys;
 mod master_keys;
 mod objects;
@@ -24,6 +25,7 @@ use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, async_trait};
 
 pub use buckets::BucketsAdmin;
+pub use erasure::ErasureAdmin;
 pub use objects::Objects;
 use quorate_admin::guards::is_forced;
 use quorate_admin::{Caller, Service};

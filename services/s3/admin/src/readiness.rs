@@ -12,11 +12,15 @@ pub const BLOCKS: ReadinessCheck = ReadinessCheck {
 };
 
 /// Returns true if `member` may lack blocks that another member has. Returns false if `member` is current in
-/// at least one volume, because during a move every member may be joining some volume.
+/// at least one plain volume, because during a move every member may be joining some volume. A coded volume
+/// is judged by itself, and does not list such members.
 fn lacks_blocks(groups: &[Health], member: u64) -> bool {
-    let volumes = || groups.iter().filter(|group| group.kind == GroupKind::Volume);
-    volumes().all(|volume| !volume.current.contains(&member))
-        && volumes().any(|volume| volume.absent.contains(&member) && !volume.current.is_empty())
+    let volumes = || groups.iter().filter(|group| group.kind == GroupKind::Volume && !group.is_coded());
+    let lacks_copies = volumes().all(|volume| !volume.current.contains(&member))
+        && volumes().any(|volume| volume.absent.contains(&member) && !volume.current.is_empty());
+    let can_be_rebuilt =
+        |it: &&Health| it.is_coded() && it.current.len() < it.wanted && it.tolerance.is_some();
+    lacks_copies || groups.iter().filter(can_be_rebuilt).any(|volume| volume.absent.contains(&member))
 }
 
 #[cfg(test)]
@@ -42,5 +46,18 @@ mod tests {
         assert!(lacks_blocks(&[volume(&[2], &[1, 3]), health(GroupKind::Bucket, &[1], &[])], 1));
         assert!(!lacks_blocks(&[volume(&[], &[1, 2, 3])], 1));
         assert!(!lacks_blocks(&[volume(&[2], &[1]), volume(&[1], &[2])], 1));
+    }
+
+    #[test]
+    fn copies_and_fragments_do_not_stand_in_for_each_other() {
+        let plain = |current: &[u64], absent: &[u64]| health(GroupKind::Volume, current, absent);
+        let coded = |current: &[u64], absent: &[u64]| Health {
+            name: "0/2+1".into(),
+            tolerance: current.len().checked_sub(2),
+            ..plain(current, absent)
+        };
+        assert!(lacks_blocks(&[plain(&[1, 2, 3], &[]), coded(&[2, 3], &[1])], 1));
+        assert!(lacks_blocks(&[plain(&[2, 3], &[1]), coded(&[1, 2, 3], &[])], 1));
+        assert!(!lacks_blocks(&[plain(&[1, 2, 3], &[]), coded(&[2], &[1, 3])], 1));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_admin::{Api, Route, detail};
 use quorate_api::proto::quorate as pb;
 
-use crate::files::{BucketsAdmin, FilesAdmin, Objects};
+use crate::files::{BucketsAdmin, ErasureAdmin, FilesAdmin, Objects};
 
 pub const APIS: &[Api] = &[
     Api {
@@ -22,6 +22,11 @@ pub const APIS: &[Api] = &[
         name: pb::objects_server::NAME,
         dispatch: Some(|service, call| pb::objects_server::dispatch(Arc::new(Objects(service)), call)),
         routes: OBJECTS,
+    },
+    Api {
+        name: pb::erasure_server::NAME,
+        dispatch: Some(|service, call| pb::erasure_server::dispatch(Arc::new(ErasureAdmin(service)), call)),
+        routes: ERASURE,
     },
 ];
 
@@ -70,6 +75,17 @@ const OBJECTS: &[Route] = &[
     Route::new("ObjectDelete", "files/object/delete")
         .write()
         .event("object delete", detail!(|it: pb::ObjectDeleteRequest| format!("{}/{}", it.bucket, it.key))),
+];
+
+const ERASURE: &[Route] = &[
+    Route::new("ErasureSet", "files/erasure/set").event(
+        "files erasure",
+        detail!(|it: pb::ErasureSetRequest| if it.code.is_empty() { "off".into() } else { it.code.clone() }),
+    ),
+    Route::new("ErasureLimit", "files/erasure/limit")
+        .event("files erasure", detail!(|it: pb::ErasureLimitRequest| format!("rate={}", it.rate_bytes))),
+    Route::new("ErasureConvert", "files/erasure/convert").event("files sweep --code", detail!()),
+    Route::new("ErasureScrub", "files/erasure/scrub").event("files scrub --deep", detail!()),
 ];
 
 fn access_key(request: &pb::AccessKeyCreateRequest) -> String {

@@ -8,6 +8,7 @@ use serde_json::json;
 
 mod backup;
 mod buckets;
+mod erasure;
 mod keys;
 pub mod lost;
 mod master_keys;
@@ -40,7 +41,13 @@ enum Action {
     /// Show what each member stores, what is being repaired or moved, and the buckets
     Status,
     /// Verify all blocks of object data on all members, repair damaged or missing blocks, and wait until done
-    Scrub,
+    Scrub {
+        /// Also decode the stripe of every fragment, and replace the fragments that differ from it
+        #[arg(long)]
+        deep: bool,
+    },
+    /// Show or set the erasure code, under which older data takes less space than three copies
+    Erasure(erasure::Erasure),
     /// List the objects and the records of topics whose data is on no running member
     Lost {
         /// List only the lost objects of this bucket
@@ -50,7 +57,11 @@ enum Action {
     ///
     /// Freeing the space takes two sweeps after an object is deleted. Uploads and downloads that are in
     /// progress during both sweeps may fail, and must then be repeated.
-    Sweep,
+    Sweep {
+        /// Then convert all data to the erasure code, or to copies if that is off, whatever its age
+        #[arg(long)]
+        code: bool,
+    },
     /// Atomically rename an object, or a folder with all its contents
     Rename {
         bucket: String,
@@ -76,9 +87,10 @@ impl Files {
             Action::Bucket(action) => action.run(context).await,
             Action::MasterKey(action) => action.run(context).await,
             Action::Status => status::show(context).await,
-            Action::Scrub => upkeep::scrub(context).await,
+            Action::Scrub { deep } => upkeep::scrub(context, deep).await,
+            Action::Erasure(erasure) => erasure.run(context).await,
             Action::Lost { bucket } => lost::show(context, bucket, find_records).await,
-            Action::Sweep => upkeep::sweep(context).await,
+            Action::Sweep { code } => upkeep::sweep(context, code).await,
             Action::Rename { bucket, from, to, replace } => {
                 let request = pb::FilesRenameRequest { bucket, from, to, replace };
                 let renamed = context.client.write(&request).await?.renamed;

@@ -12,7 +12,7 @@ use quorate_cli::output::with_commas;
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
-use super::{buckets, bytes, counted, master_keys};
+use super::{buckets, bytes, counted, erasure, master_keys};
 
 const COLUMNS: [&str; 8] = ["ID", "NAME", "VOLUMES", "BLOCKS", "SIZE", "MISSING", "DAMAGED", "STATE"];
 
@@ -58,11 +58,13 @@ pub(super) async fn show(context: &Context) -> Result<(), ClientError> {
         "members": status.members.iter().map(in_json).collect::<Vec<_>>(),
         "volumes": status.volumes,
         "moving": status.moving,
+        "erasure": status.erasure.as_ref().map(erasure::in_json),
         "missing_master_keys": master_keys::in_json(&lacking),
         "buckets": listed.as_ref().ok().map(|listed| listed.iter().map(buckets::in_json).collect::<Vec<_>>()),
     });
     let rows: Vec<Vec<String>> = status.members.iter().map(row).collect();
     let mut text = format!("{}\n{}\n", context.output.rows(&COLUMNS, &rows, with_commas), summary(&status));
+    text.extend(status.erasure.as_ref().map(erasure::in_words));
     text += &master_keys::in_words(&lacking);
     let named = status.members.iter().filter(|_| context.output.is_table());
     let names: Names = named.map(|member| (member.id, member.name.clone())).collect();
@@ -211,12 +213,12 @@ mod tests {
         let busy = "full; joining 1 volume; fetching (has 75 %); handing over 2 volumes; scrubbing (7 of 30)";
         assert_eq!(members.iter().map(state).collect::<Vec<_>>(), ["ok", busy, "no answer"]);
         assert_eq!(
-            summary(&pb::FilesStatusResponse { members, volumes: 64, moving: 3 }),
+            summary(&pb::FilesStatusResponse { members, volumes: 64, moving: 3, erasure: None }),
             "64 volumes: 1 member not answering, 1 member full, 10 blocks missing, 3 volumes moving."
         );
         let members = vec![pb::FilesMember { older_release: true, ..Default::default() }];
         assert_eq!(
-            summary(&pb::FilesStatusResponse { members, volumes: 64, moving: 0 }),
+            summary(&pb::FilesStatusResponse { members, volumes: 64, moving: 0, erasure: None }),
             "64 volumes: 1 member of an older release."
         );
     }
@@ -245,7 +247,7 @@ mod tests {
         assert_eq!(members.iter().map(state).collect::<Vec<_>>(), states);
         assert_eq!(row(&members[1])[5], "0?");
         assert_eq!(
-            summary(&pb::FilesStatusResponse { members, volumes: 64, moving: 0 }),
+            summary(&pb::FilesStatusResponse { members, volumes: 64, moving: 0, erasure: None }),
             "64 volumes: 1 disk unusable, 3 members with an unknown number of missing blocks.\n\
              The blocks of groups without a majority cannot be counted or swept: b."
         );

@@ -5,7 +5,8 @@
 //! * a member stopped answering or restarted, since it may have skipped its part of the work;
 //! * a member lacks a block at the end;
 //! * a disk is unusable or has failed a read;
-//! * a member could not compare its blocks with a bucket's records.
+//! * a member could not compare its blocks with a bucket's records;
+//! * a conversion was asked for, and is held up.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use quorate_client::progress::Progress;
 use serde_json::{Value, json};
 
 use super::status::{health_total, silent_buckets};
-use super::{bytes, counted, total};
+use super::{bytes, counted, erasure, total};
 
 /// Longest wait for the next progress report of a scrub or sweep.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,10 +30,12 @@ struct Run {
     last: pb::FilesStatusResponse,
     /// The members that failed to answer at least once during the scrub or sweep, or have restarted.
     absent: BTreeSet<String>,
+    /// Why a conversion that was asked for has not ended.
+    obstacles: Vec<String>,
 }
 
-pub(super) async fn scrub(context: &Context) -> Result<(), ClientError> {
-    let run = follow(context, &pb::FilesScrubRequest {}, |run| {
+pub(super) async fn scrub(context: &Context, is_deep: bool) -> Result<(), ClientError> {
+    let progress = |run: &Run| {
         let left = total(&run.last, |report| match report.scrubbing {
             true => report.blocks.saturating_sub(report.scrubbed),
             false => 0,
@@ -43,28 +46,49 @@ pub(super) async fn scrub(context: &Context) -> Result<(), ClientError> {
             counted(left, "block"),
             run.missing()
         )
-    });
-    let run = run.await?;
+    };
+    let run = match is_deep {
+        true => follow(context, &pb::ErasureScrubRequest {}, progress).await?,
+        false => follow(context, &pb::FilesScrubRequest {}, progress).await?,
+    };
     let verified = total(&run.last, |report| report.scrubbed);
     let (damaged, fetched) = (run.increase(|report| report.damaged), run.increase(|report| report.fetched));
     let failed_reads = run.failed_reads();
     let failed =
         if failed_reads > 0 { format!(", {}", counted(failed_reads, "failed read")) } else { String::new() };
-    let text =
+    let mut text =
         format!("{} verified, {damaged} damaged{failed}, {fetched} fetched", counted(verified, "block"));
-    let json =
+    let mut json =
         json!({ "verified": verified, "damaged": damaged, "failed_reads": failed_reads, "fetched": fetched });
+    if is_deep {
+        let replaced = run.erasure_increase(|member| member.replaced);
+        text += &format!(", {} replaced", counted(replaced, "wrong fragment"));
+        json["replaced"] = replaced.into();
+    }
     run.finish(context, json, &text)
 }
 
-pub(super) async fn sweep(context: &Context) -> Result<(), ClientError> {
+pub(super) async fn sweep(context: &Context, converts: bool) -> Result<(), ClientError> {
     let removed = |run: &Run| run.increase(|report| report.swept);
     let progress = |run: &Run| format!("sweeping: {} removed", counted(removed(run), "block"));
-    let run = follow(context, &pb::FilesSweepRequest {}, progress).await?;
+    let mut run = follow(context, &pb::FilesSweepRequest {}, progress).await?;
+    if converts {
+        let waiting = |run: &Run| bytes(run.last.erasure.as_ref().map_or(0, |it| it.waiting_bytes));
+        let progress = |run: &Run| format!("converting: {} waiting", waiting(run));
+        let converted = follow(context, &pb::ErasureConvertRequest {}, progress).await?;
+        run.absent.extend(converted.absent);
+        run.observe(converted.last);
+        run.obstacles.extend(run.last.erasure.iter().flat_map(erasure::obstacles));
+    }
     let (blocks, size) = (total(&run.last, |report| report.blocks), total(&run.last, |report| report.bytes));
-    let text = format!("{} removed, {blocks} kept ({})", counted(removed(&run), "block"), bytes(size));
+    let mut text = format!("{} removed, {blocks} kept ({})", counted(removed(&run), "block"), bytes(size));
     let used = health_total(&run.last, |health| health.used_bytes);
-    let json = json!({ "removed": removed(&run), "blocks": blocks, "bytes": size, "used_bytes": used });
+    let mut json = json!({ "removed": removed(&run), "blocks": blocks, "bytes": size, "used_bytes": used });
+    if converts {
+        let converted = run.erasure_increase(|member| member.converted);
+        text += &format!(", {converted} converted");
+        json["converted"] = converted.into();
+    }
     run.finish(context, json, &text)
 }
 
@@ -108,7 +132,8 @@ fn report_of(status: &pb::FilesStatusResponse, id: u64) -> Option<&pb::FilesRepo
 
 impl Run {
     fn new(first: pb::FilesStatusResponse) -> Run {
-        let mut run = Run { first: first.clone(), last: first.clone(), absent: BTreeSet::new() };
+        let mut run =
+            Run { first: first.clone(), last: first.clone(), absent: BTreeSet::new(), obstacles: Vec::new() };
         run.observe(first);
         run
     }
@@ -135,6 +160,13 @@ impl Run {
         increases.fold(0, u64::saturating_add)
     }
 
+    /// Like `increase`, for a counter of erasure coding.
+    fn erasure_increase(&self, counter: fn(&pb::ErasureMember) -> u64) -> u64 {
+        let [first, last] = [&self.first, &self.last]
+            .map(|it| it.erasure.as_ref().map_or(0, |it| erasure::total(it, counter)));
+        last.saturating_sub(first)
+    }
+
     fn failed_reads(&self) -> u64 {
         let total = |status| health_total(status, |health| health.unreadable);
         total(&self.last).saturating_sub(total(&self.first))
@@ -145,7 +177,8 @@ impl Run {
     }
 
     fn failures(&self) -> Vec<String> {
-        let mut failures = Vec::new();
+        let mut failures =
+            Vec::from_iter(self.obstacles.iter().map(|why| format!("the conversion is held up: {why}")));
         if !self.absent.is_empty() {
             let names = self.absent.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
             failures
@@ -195,7 +228,12 @@ mod tests {
                 counts.map(|(repairs, swept)| pb::FilesReport { repairs, swept, ..Default::default() });
             pb::FilesMember { id, name: format!("m{id}"), report, ..Default::default() }
         };
-        pb::FilesStatusResponse { members: (1..).zip(members).map(member).collect(), volumes: 1, moving: 0 }
+        pb::FilesStatusResponse {
+            members: (1..).zip(members).map(member).collect(),
+            volumes: 1,
+            moving: 0,
+            erasure: None,
+        }
     }
 
     #[test]

@@ -49,8 +49,8 @@ pub use object::{Attributes, Checksum, Content, Info, Object, Part, Summary, Upl
 pub use query::{Answer, Entry, List, Listed, Page, Query};
 pub use quorate_kv::levels;
 pub use quorate_volumes::{
-    Blob, BlobId, BlockId, DiskState, FreeSpace, Health, MemberState, Removal, Report, ScrubPosition,
-    Severity, Task, folder,
+    Blob, BlobId, BlockId, CodingReport, CodingTotals, DiskState, FreeSpace, Health, MemberState, Removal,
+    Report, ScrubPosition, Severity, Task, folder,
 };
 pub use system::{ObjectPart, plaintext_size};
 

@@ -8,8 +8,9 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use quorate_kv::Move;
 use quorate_protocol::layout;
-use quorate_volumes::{self as volumes, BlobId, BlockId, Health, Report};
+use quorate_volumes::{self as volumes, BlobId, BlockId, CodingReport, Health, Report};
 
 use crate::command::{Command, Outcome};
 use crate::query::{Answer, Query};
@@ -74,13 +75,26 @@ pub enum Request {
         source: Bytes,
     },
     UploadWeights(BTreeMap<u32, u8>),
+    Checksums(Vec<BlockId>),
+    Emptied(Vec<Move>),
+    Coding,
+    Convert,
+    DeepScrub,
+    Compare {
+        owner: u32,
+        volume: u32,
+    },
+    StoreInReserve {
+        block: BlockId,
+        data: Bytes,
+    },
 }
 
 impl Request {
     /// Returns true if the request or its answer carries a block. Other requests should not queue behind such
     /// a large message.
     pub fn is_bulk(&self) -> bool {
-        matches!(self, Request::Store { .. } | Request::Read { .. })
+        matches!(self, Request::Store { .. } | Request::StoreInReserve { .. } | Request::Read { .. })
     }
 }
 
@@ -100,6 +114,8 @@ pub enum Response {
     /// Bucket ids, each with its creation time in milliseconds since the Unix epoch.
     Dates(Vec<(u32, u64)>),
     Health(Health),
+    Checksums(BTreeMap<BlockId, u32>),
+    Coding(CodingReport),
 }
 
 layout!(enum Request "request: unknown kind" {
@@ -123,6 +139,13 @@ layout!(enum Request "request: unknown kind" {
     20 => Derive { block, block_bytes, source },
     30 => Status,
     60 => UploadWeights(weights),
+    70 => Checksums(blocks),
+    71 => Emptied(volumes),
+    72 => Coding,
+    73 => Convert,
+    74 => DeepScrub,
+    75 => Compare { owner, volume },
+    76 => StoreInReserve { block, data },
 });
 layout!(enum Response "response: unknown kind" {
     1 => Done,
@@ -135,6 +158,8 @@ layout!(enum Response "response: unknown kind" {
     8 => Clock { wall_ms },
     9 => Dates(dates),
     11 => Health(health),
+    70 => Checksums(checksums),
+    71 => Coding(report),
 });
 
 /// Implements the conversions between a message enum of `quorate-volumes` and this crate's enum of the same
@@ -185,6 +210,13 @@ conversions!(Request {
     Retain { owner: bucket, blobs: blobs },
     Derive { block: block, block_bytes: block_bytes, source: source },
     UploadWeights(weights),
+    Checksums(blocks),
+    Emptied(moves),
+    Coding,
+    Convert,
+    DeepScrub,
+    Compare { owner: owner, volume: volume },
+    StoreInReserve { block: block, data: data },
 });
 conversions!(Response {
     Done,
@@ -194,4 +226,6 @@ conversions!(Response {
     Report(report),
     Clock { wall_ms: wall_ms },
     Health(health),
+    Checksums(checksums),
+    Coding(report),
 });

@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_config::{Config, Url};
 use quorate_group::cluster::guards::names;
 use quorate_group::cluster::report::{Progress, ReplicaReport};
-use quorate_kv::{GroupKind, Member, Meta, levels};
+use quorate_kv::{CodedVolume, GroupKind, Member, Meta, levels};
 use quorate_node::groups::GroupId;
 use quorate_node::identity::Identity;
 use quorate_node::peers::question;
@@ -77,7 +77,30 @@ pub fn find(own: &Own<'_>, meta: &Meta) -> Result<BTreeSet<u64>, StartError> {
     }
     let others = named(own, meta).map_err(refuse)?;
     check_members(own, meta, &others, &tls::for_peers(own.config)?).map_err(refuse)?;
+    if let Some(shortage) =
+        shortage_of_fragments(meta, |id| id == own.identity.member || others.contains(&id))
+    {
+        tracing::warn!("{shortage}");
+    }
     Ok(others)
+}
+
+/// Describes the coded volumes that the surviving members cannot decode, if there are any.
+fn shortage_of_fragments(meta: &Meta, survives: impl Fn(u64) -> bool) -> Option<String> {
+    let directory = meta.directory.as_ref()?;
+    let short_code = |(id, coded): (&u32, &CodedVolume)| {
+        let volume = directory.volume(*id)?;
+        let left = volume.replicas.iter().chain(&volume.leaving).filter(|member| survives(**member));
+        (left.count() < coded.code.data().into()).then_some(coded.code)
+    };
+    let codes = Vec::from_iter(directory.erasure().volumes.iter().filter_map(short_code));
+    let code = codes.first()?;
+    Some(format!(
+        "under the code {code}, an object needs the fragments of {} members, and fewer survive in {} volumes. \
+         Keep the folders of blocks of all other members: see \"Failures\" in docs/s3/erasure.md",
+        code.data(),
+        codes.len()
+    ))
 }
 
 /// Fails if another member may have a group or a volume that this one lacks.
@@ -89,7 +112,7 @@ fn check_nothing_is_lost(own: &Own<'_>, meta: &Meta) -> Result<(), String> {
             let holders: Vec<u64> = entry.serving().chain(entry.leaving.iter().copied()).collect();
             let is_here = match kind.has_consensus() {
                 true => own.groups.contains(&entry.id),
-                false => holders.contains(&own.identity.member),
+                false => holders.contains(&own.identity.member) && directory.coded_volume(entry.id).is_none(),
             };
             elsewhere.extend((!is_here && !holders.is_empty()).then_some((kind, name)));
         }
@@ -97,10 +120,12 @@ fn check_nothing_is_lost(own: &Own<'_>, meta: &Meta) -> Result<(), String> {
     if elsewhere.is_empty() {
         return Ok(());
     }
+    let shortage = shortage_of_fragments(meta, |id| id == own.identity.member);
     Err(format!(
-        "this member has no replica of {}. Name all members that are left in --surviving-members, so that \
+        "this member has no replica of {}{}. Name all members that are left in --surviving-members, so that \
          their replicas are used. If there is no other, add --surviving-members={}",
         names(elsewhere.into_iter()),
+        shortage.map(|shortage| format!("; {shortage}")).unwrap_or_default(),
         own.config.name
     ))
 }

@@ -111,7 +111,10 @@ impl<'a> Planner<'a> {
         let situation = self.situation;
         let item = |(name, entry): (&str, &'a DirectoryEntry)| {
             let fixed = situation.directory.wanted_replicas(name, &entry.settings);
-            let wanted = fixed.unwrap_or(eligible).min(eligible);
+            // A position cannot be dropped like a surplus copy, so it stays until a member can take it.
+            let most =
+                if situation.directory.coded_volume(entry.id).is_some() { usize::MAX } else { eligible };
+            let wanted = fixed.unwrap_or(eligible).min(most);
             let stays = |member: &NodeId| {
                 self.ring.node(*member).is_some_and(|node| node.weight > 0)
                     && !situation.is_failed_target(kind, entry, member.0)
@@ -124,7 +127,11 @@ impl<'a> Planner<'a> {
         let mut items: Vec<Item<'a>> = situation.directory.of_kind(kind).map(item).collect();
         items.sort_by_cached_key(|item| {
             let copies = situation.live_copies(item.entry);
-            (copies >= item.wanted, item.entry.is_settled(), copies)
+            (
+                copies >= item.wanted,
+                item.entry.is_settled(),
+                copies.saturating_sub(situation.needed_sources(item.entry) - 1),
+            )
         });
         for (at, item) in items.iter_mut().enumerate() {
             let is_complete = item.staying.len() == item.wanted && item.entry.replicas.len() == item.wanted;

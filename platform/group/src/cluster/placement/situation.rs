@@ -108,10 +108,15 @@ impl Situation<'_> {
         // The blocks of a full member can still be read.
         let has_source = match kind.has_consensus() {
             true => self.live_copies(entry) > voters / 2,
-            false => entry.sources().any(self.is_up),
+            false => entry.sources().filter(|id| (self.is_up)(*id)).count() >= self.needed_sources(entry),
         };
         let at_member = needed.iter().find_map(|member| self.obstacle_at(kind, *member));
         at_member.or((!has_source).then_some(Obstacle::NoSource))
+    }
+
+    /// Returns the number of replicas that together have all data: 1, except in a coded volume.
+    pub fn needed_sources(&self, entry: &DirectoryEntry) -> usize {
+        self.directory.coded_volume(entry.id).map_or(1, |coded| coded.code.data().into())
     }
 
     pub fn live_copies(&self, entry: &DirectoryEntry) -> usize {

@@ -9,7 +9,7 @@ use quorate_group::cluster::assessment::{self, Health, State, Survey};
 use quorate_group::cluster::recovery::{Affected, Fate};
 use quorate_group::cluster::refusals::{Cause, Causes};
 use quorate_group::cluster::report::{DiskSpace, MemoryUsage};
-use quorate_kv::{Command, DirectoryChange, GroupKind, Member};
+use quorate_kv::{Command, DirectoryChange, GroupKind, Member, Misfit};
 use quorate_node::cluster::{Assessed, NotRecovered};
 use quorate_node::disk_limits::reserve_bytes;
 use tonic::{Request, Response, Status, async_trait};
@@ -162,7 +162,16 @@ impl pb::operations_server::Operations for Service {
             survey.against_shrinking(replicas as usize, follows_default)
         };
         caller.confirm_read().await?;
-        if replicas < caller.as_node().cluster.directory().default_replicas() {
+        let directory = caller.as_node().cluster.directory();
+        let weaker = directory.erasure().code.filter(|code| u32::from(code.parity()) + 1 < replicas);
+        if let Some(code) = weaker.filter(|_| !is_forced) {
+            let reason = format!(
+                "{}: set another with `quorate files erasure` first",
+                Misfit::Replicas(replicas).explain(code)
+            );
+            return Err(Guard::Shrinking.refusal(&reason));
+        }
+        if replicas < directory.default_replicas() {
             if replicas < SAFE_REPLICAS && !is_forced {
                 let reason =
                     format!("with fewer than {SAFE_REPLICAS} replicas, one lost member stops a group");

@@ -16,6 +16,7 @@ use tokio::sync::mpsc::{self, Sender};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
+use super::erasure;
 use quorate_node::Cluster;
 use quorate_s3_host::{MemberReport, S3Service};
 
@@ -66,8 +67,9 @@ fn buckets_message(report: MemberReport) -> pb::BucketsReport {
 pub async fn current(cluster: &Arc<Cluster>, store: &S3Service) -> pb::FilesStatusResponse {
     let _ = cluster.first.confirm_read_by(cluster.first.deadline(Some(CONFIRM_TIMEOUT))).await;
     let of_blocks = store.files.volumes().survey_members(Some(REPORT_TIMEOUT_MS));
-    let (of_blocks, mut of_buckets) = tokio::join!(of_blocks, store.reports.collect());
-    let mut status = describe(cluster, of_blocks);
+    let erasure = erasure::status(cluster, &store.files, Some(REPORT_TIMEOUT_MS));
+    let (of_blocks, mut of_buckets, erasure) = tokio::join!(of_blocks, store.reports.collect(), erasure);
+    let mut status = describe(cluster, of_blocks, erasure);
     for member in &mut status.members {
         member.buckets = of_buckets.remove(&member.id).map(buckets_message);
     }
@@ -83,6 +85,7 @@ pub async fn current(cluster: &Arc<Cluster>, store: &S3Service) -> pb::FilesStat
 fn describe(
     cluster: &Cluster,
     reports: Vec<(u64, Option<Report>, Option<Health>)>,
+    erasure: Option<pb::ErasureStatus>,
 ) -> pb::FilesStatusResponse {
     let (directory, table) = (cluster.directory(), cluster.members());
     let count = |is_counted: &dyn Fn(&DirectoryEntry) -> bool| {
@@ -107,6 +110,7 @@ fn describe(
         members: reports.into_iter().map(member).collect(),
         volumes: count(&|_| true),
         moving: count(&|volume| !volume.is_settled()),
+        erasure,
     }
 }
 
@@ -161,7 +165,9 @@ impl Progress {
     /// Sends a progress message. Waits for each member's report with the same timeout that the operation
     /// uses, so that a slow member is not reported as absent.
     async fn send(&self, done: bool) {
-        let status = Some(describe(&self.cluster, self.files.volumes().survey_members(None).await));
+        let of_blocks = self.files.volumes().survey_members(None);
+        let (of_blocks, erasure) = tokio::join!(of_blocks, erasure::status(&self.cluster, &self.files, None));
+        let status = Some(describe(&self.cluster, of_blocks, erasure));
         let _ = self.answers.send(Ok(pb::FilesProgress { status, done })).await;
     }
 }

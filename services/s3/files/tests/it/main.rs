@@ -8,6 +8,7 @@ mod cluster;
 mod common;
 mod costs;
 mod encodings;
+mod erasure;
 mod expiry;
 mod faults;
 mod locks;

@@ -119,16 +119,16 @@ fn poll<T>(future: impl Future<Output = T>) -> Poll<T> {
     std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// Tests a rule of `member/moves.rs` in `quorate-volumes`. Without the rule, two members could both remove a
-/// block, each because the other has confirmed that it has a copy.
+/// Tests the rule of `member/confirmation.rs` in `quorate-volumes`. Without it, two members could both remove
+/// a block, each because the other has confirmed that it has a copy.
 #[test]
 fn a_member_confirms_no_block_that_it_is_about_to_remove() {
     let host = Arc::new(Script::default());
     let files = ObjectStore::new(host.clone(), Options::default());
     let requests = [Request::Lacks(vec![BLOCK]), Request::Store { block: BLOCK, data: "x".into() }];
-    let ask = || requests.clone().map(|request| poll(files.serve(request)).map_ok(drop));
+    let ask = || requests.clone().map(|request| poll(files.serve(request)));
     host.place(OWN);
-    assert_eq!(ask(), [Poll::Ready(Ok(())); 2]);
+    assert_eq!(ask(), [Ok(Response::Blocks(Vec::new())), Ok(Response::Done)].map(Poll::Ready));
 
     host.place(OTHER);
     let mut tasks = files.tasks();
@@ -136,5 +136,5 @@ fn a_member_confirms_no_block_that_it_is_about_to_remove() {
     assert_eq!(*host.removing.lock().unwrap(), [BLOCK].into());
     // The volume is placed on this member again while the disk is still removing the block.
     host.place(OWN);
-    assert_eq!(ask(), [Poll::Ready(Err(Error::NotHere)); 2]);
+    assert_eq!(ask(), [Ok(Response::Blocks(vec![BLOCK])), Err(Error::NotHere)].map(Poll::Ready));
 }

@@ -258,6 +258,10 @@ impl<'a> Findings<'a> {
                 State::NoQuorum if self.status.minority => "Unavailable at this member",
                 State::NoQuorum if self.is_impaired(group) => "Unavailable, too few replicas can take part",
                 State::NoQuorum if lacks_room(group) => "Taking no uploads, for lack of disk space",
+                // The name of a coded volume ends in its code.
+                State::NoCopy if group.kind == "volume" && group.name.contains('+') => {
+                    "Too few fragments are left, and `quorate files lost` lists what is unreadable"
+                }
                 State::NoCopy => "Unavailable, no replica is left",
                 State::NoQuorum => "Unavailable, no majority of the replicas is left",
                 State::NoLeader => "Unavailable, no leader is elected",

@@ -48,7 +48,9 @@ impl Recover {
         let mut json = json!({ "applied": self.apply, "lost": plan.lost, "groups": groups });
         let mut lines = sentences(&plan, &names);
         if plan.groups.iter().any(|group| group.kind == "cache") {
-            lines.extend(of_cache_shards(context, &plan).await);
+            let warnings = of_cache_shards(context, &plan).await;
+            json["cache_warnings"] = json!(warnings);
+            lines.extend(warnings);
         }
         if !self.apply && !plan.groups.is_empty() {
             let losses = lost_objects(context, &plan).await?;
@@ -134,9 +136,12 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
         let volumes = counted(volumes.len() as u64, "volume");
         lines.push(format!("No copy is left of {volumes}"));
     }
-    if let count @ 1.. = with_fate(plan, Fate::Incomplete).count() {
-        let volumes = counted(count as u64, "volume");
-        lines.push(format!("A minority of the copies is left of {volumes}"));
+    // The name of a coded volume ends in its code.
+    for (is_coded, what) in [(false, "A minority of the copies is"), (true, "Too few fragments are")] {
+        let incomplete = with_fate(plan, Fate::Incomplete).filter(|it| it.name.contains('+') == is_coded);
+        if let count @ 1.. = incomplete.count() {
+            lines.push(format!("{what} left of {}", counted(count as u64, "volume")));
+        }
     }
     if plan.groups.is_empty() {
         lines.push("Every keyspace, bucket, cache, shard and volume has a majority".into());
