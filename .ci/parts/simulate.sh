@@ -43,6 +43,8 @@ step simulate 800 --protocol files
 step simulate 100 --protocol topics
 step simulate 100 --protocol files --set files.has_growth=1
 step simulate 20 --protocol topics --set files.has_growth=1
+step simulate 200 --protocol files --nodes 6 --set files.has_erasure=1
+step simulate 20 --protocol topics --nodes 6 --set files.has_erasure=1
 step simulate 600 --protocol caches
 step simulate 600 --protocol shards
 step simulate 2000 --protocol mirror

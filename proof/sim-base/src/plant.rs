@@ -103,6 +103,7 @@ mod definition;
 mod keyspace;
 pub mod paxos;
 pub mod raft;
+mod scopes;
 mod shard;
 mod store;
 mod table;

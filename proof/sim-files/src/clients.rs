@@ -113,7 +113,8 @@ impl Request {
                 if world.must_be_available()
                     && undecided.is_some_and(|sent| world.may_stay_undecided(sent)) =>
             {
-                world.count("writes left undecided")
+                let is_skipped = undecided.is_some_and(|sent| world.is_skipped(sent));
+                world.count(if is_skipped { "writes skipped by snapshots" } else { "writes left undecided" })
             }
             _ if world.must_be_available() => {
                 world.fail("Available", format!("request {id} has failed: {error}; undecided: {undecided:?}"))

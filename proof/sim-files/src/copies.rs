@@ -30,19 +30,25 @@ impl World {
         of_buckets.chain(of_shards).map(|(block, since)| (*block, *since))
     }
 
-    pub fn is_named(&self, block: BlockId) -> bool {
+    /// Returns true if a record refers to the block of this copy or fragment.
+    pub fn is_named(&self, piece: BlockId) -> bool {
+        let block = self.block_of(piece);
         self.buckets.get(&block.bucket).is_some_and(|bucket| bucket.named.contains_key(&block))
             || self.topics.shards.get(&block.bucket).is_some_and(|shard| shard.named.contains_key(&block))
     }
 
     /// Returns true if the block's blob is in the bucket's list of blobs in use, or is reserved.
     pub fn is_listed(&self, block: BlockId) -> bool {
-        let answer = query(&self.buckets[&block.bucket].state, &Query::Unlisted(vec![block.blob()]));
+        let answer =
+            query(&self.buckets[&block.bucket].state, &Query::Unlisted(vec![self.block_of(block).blob()]));
         matches!(answer, Ok(Answer::Unlisted { blobs, .. }) if blobs.is_empty())
     }
 
-    fn holders(&self, block: BlockId) -> Vec<u64> {
-        self.members.iter().filter(|(_, member)| member.has_sound(block)).map(|(id, _)| *id).collect()
+    /// Records that one fault has destroyed these copies and fragments.
+    pub fn record_losses(&mut self, pieces: &[BlockId]) {
+        for block in BTreeSet::from_iter(pieces.iter().map(|piece| self.block_of(*piece))) {
+            *self.losses.entry(block).or_default() += 1;
+        }
     }
 
     fn losses_of(&self, block: BlockId) -> usize {
@@ -57,15 +63,16 @@ impl World {
 
     /// Checks two things for each of these blocks. It must have at least one intact copy. And its intact
     /// copies, together with those that faults have destroyed, must make a majority of its volume. Blocks
-    /// that no bucket or shard refers to are skipped.
+    /// that no bucket or shard refers to are skipped. A stripe counts as its [strength](super::stripes).
     pub fn check_copies(&mut self, property: &'static str, blocks: impl IntoIterator<Item = BlockId>) {
         for block in blocks {
-            let (holders, losses, majority) =
-                (self.holders(block), self.losses_of(block), self.majority(block));
-            if self.is_named(block) && (holders.is_empty() || holders.len() + losses < majority) {
-                let detail = format!(
-                    "{block:?} is on the disks of {holders:?}; faults have destroyed {losses} copies"
-                );
+            let block = self.block_of(block);
+            let strength = self.strength(block);
+            let losses = self.losses_of(block);
+            if self.is_named(block) && (strength == 0 || strength + losses < self.majority(block)) {
+                let holders = self.whereabouts(block);
+                let detail =
+                    format!("{block:?} is on the disks of {holders}; faults have destroyed {losses} copies");
                 self.fail(property, detail);
             }
         }
@@ -124,10 +131,12 @@ impl World {
             let (Some(member), joined) = (self.members.get(id), self.joined[&(after.id, *id)]) else {
                 continue;
             };
+            let source = self.view().directory.source_volume(after.id);
             let is_due =
-                |(block, since): &(BlockId, Moment)| block.volume == after.id && since.stamp < joined;
+                |(block, since): &(BlockId, Moment)| Some(block.volume) == source && since.stamp < joined;
             let is_missing = |block: &BlockId| !member.has_sound(*block) && !member.flipped.contains(block);
-            let missing = self.named().filter(is_due).map(|(block, _)| block).find(is_missing);
+            let required = |(block, _)| self.required_piece(*id, block, after.id);
+            let missing = self.named().filter(is_due).filter_map(required).find(is_missing);
             let left = self.left.get(&(after.id, *id));
             if left.is_some_and(|left| self.named().filter(is_due).any(|(_, since)| since.stamp > *left)) {
                 self.count("returns to newer volumes");
@@ -146,17 +155,21 @@ impl World {
         self.runtime.kill(id);
         self.gone.insert(id);
         self.crashed_at = self.stamp();
-        lost.iter().for_each(|block| *self.losses.entry(*block).or_default() += 1);
+        self.record_losses(lost);
         Some(blocks)
     }
 
     /// Returns true if a fault may destroy one more copy of the block. Faults cause only losses that a volume
     /// with three replicas is required to survive.
-    pub fn can_lose_copy(&self, block: BlockId) -> bool {
+    pub fn can_lose_copy(&self, piece: BlockId) -> bool {
+        let block = self.block_of(piece);
+        let mut pieces = self.forms(block).flat_map(|volume| self.pieces(block, volume));
         let is_first_of_upload = self.losses_of(block) == 0 && !self.is_named(block);
-        let has_spare = self.holders(block).len() >= 2
+        let has_spare = self.strength(block) >= 2
             && self.losses_of(block) < MAX_LOSSES
-            && !self.members.values().any(|member| member.has_damaged(block));
-        self.settings.founders >= 3 && self.majority(block) == 2 && (is_first_of_upload || has_spare)
+            && !pieces.any(|piece| self.members.values().any(|member| member.has_damaged(piece)));
+        let is_obsolete = self.view().directory.erasure().removed.contains(&piece.volume);
+        is_obsolete
+            || (self.settings.founders >= 3 && self.majority(block) == 2 && (is_first_of_upload || has_spare))
     }
 }

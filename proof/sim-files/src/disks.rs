@@ -21,7 +21,7 @@ impl World {
         let member = self.member(id);
         member.flipped.insert(block);
         member.disk.flip(&file, random.between(place.start, place.end), random.below(8) as u8);
-        *self.losses.entry(block).or_default() += 1;
+        self.record_losses(&[block]);
         Some(())
     }
 

@@ -108,7 +108,8 @@ impl World {
 
     /// Records and checks a command that a bucket has committed, and the state after it.
     pub fn observe_command(&mut self, id: u32, proposal: Proposal, is_ok: bool, state: MemoryStorage) {
-        let Proposal { request, command, .. } = proposal;
+        let Proposal { origin, request, command, .. } = proposal;
+        self.committed.insert((id, origin, request));
         let stamp = self.stamp();
         let group = self.buckets.get_mut(&id).expect("a bucket is in the directory before it has replicas");
         group.state = State::restore(state);
@@ -238,14 +239,15 @@ impl Sim {
     /// Proposes a change of the directory, without retries.
     pub async fn change_directory(&self, member: u64, change: kv::DirectoryChange) -> Result<(), Error> {
         let sent = Sent { origin: member, group: FIRST_GROUP, stamp: self.world().next_stamp() };
-        let result = match self.ask_first(member, Request::Write(kv::Command::Keyspace(change))).await {
+        let result = match self.ask_first(member, Request::Write(kv::Command::Keyspace(change.clone()))).await
+        {
             Some(Reply::Applied { outcome: Ok(_), .. }) => Ok(()),
             Some(Reply::Applied { outcome: Err(kv::Error::KeyspaceExists), .. }) => Err(Error::BucketExists),
             Some(Reply::Applied { .. } | Reply::Refused) => Err(Error::Unavailable),
             _ => Err(Error::OutcomeUnknown),
         };
         if result == Err(Error::OutcomeUnknown) {
-            self.world().end_command(sent, &result);
+            self.world().end_unanswered_change(sent, &change);
         }
         result
     }
@@ -342,6 +344,7 @@ impl Sim {
             }
             _ => {}
         }
+        let unlisted = self.taken_for_unlisted(group, &query);
         let has_position = matches!(&query, Query::BlobChanges(asked) if asked.position.is_some());
         let (end, answer) = channel();
         self.with(|world| {
@@ -352,6 +355,11 @@ impl Sim {
         let answer = self.runtime.within(self.settings.store.timeout_ms, answer).await;
         let mut answer = answer.flatten().unwrap_or(Err(Error::Unavailable))?;
         let hidden_sweeps = self.world().buckets[&group].hidden_sweeps;
+        if let (Some(all), Answer::Unlisted { blobs, .. } | Answer::Uncommitted(blobs)) =
+            (unlisted, &mut answer)
+        {
+            *blobs = all;
+        }
         match &mut answer {
             Answer::Objects(page) if asked_revision != 0 => page.revision = asked_revision,
             Answer::Unlisted { epoch, .. } if self.has(Plant::SweptTooEarly) => *epoch = 2 * *epoch + 2,

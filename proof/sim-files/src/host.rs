@@ -113,11 +113,16 @@ impl Sim {
                 Ok(Response::Volumes([joining, leaving].concat()))
             }
             (Some(Plant::RemovalUnconfirmed), Request::PrepareRemoval { .. }) => Ok(Response::Done),
-            (_, request) => files.serve(request).await,
+            (_, request) => match self.serve_wrongly(&files, id, &request).await {
+                Some(reply) => reply,
+                None => files.serve(request).await,
+            },
         };
         if let (Request::Store { block, .. }, Err(Error::NotHere)) = (&request, &reply) {
             let mut world = self.world();
-            if world.view_of(id).group(block.volume).is_some_and(|volume| volume.replicas.contains(&id)) {
+            let is_replica =
+                world.view_of(id).group(block.volume).is_some_and(|it| it.replicas.contains(&id));
+            if is_replica && world.block_of(*block) == *block {
                 world.refused_at = world.stamp();
             }
         }
@@ -149,6 +154,7 @@ impl Sim {
             (Some(Plant::OwnClockTrusted), Request::Clock, Ok(_)) => {
                 Ok(Response::Clock { wall_ms: self.world().wall_ms(caller) })
             }
+            (Some(_), Request::Read { block, .. }, _) => self.misread_piece(*block, reply),
             _ => reply,
         }
     }
@@ -215,7 +221,9 @@ impl Process {
             return Err(Error::Full);
         }
         member.folder.begin_write(store);
-        member.written.insert(block, data.clone());
+        let right = world.check_written(self.id, block, &data);
+        let member = world.member(self.id);
+        member.written.insert(block, right);
         let appended =
             member.open().append(block.to_key(), data).inspect_err(|error| member.folder.report(error));
         world.check_copies("CopiesKept", [block]);
@@ -238,7 +246,11 @@ impl Host for Process {
 
     fn confirm_directory(&self) -> Task<'_, Result<(), Error>> {
         Box::pin(async {
-            if self.sim.has(Plant::StaleDirectory) { Ok(()) } else { self.sim.confirm_first(self.id).await }
+            let is_background =
+                || self.sim.with(|world| !world.requests.contains_key(&world.runtime.current_task()));
+            let is_skipped = self.sim.has(Plant::StaleDirectory)
+                || (self.sim.has(Plant::MarkedPieceConfirmed) && is_background());
+            if is_skipped { Ok(()) } else { self.sim.confirm_first(self.id).await }
         })
     }
 
@@ -287,6 +299,7 @@ impl Host for Process {
 
     fn call(&self, to: u64, request: Request) -> Task<'static, Reply> {
         let (sim, from) = (self.sim.clone(), self.id);
+        let to = sim.misdirect(to, &request);
         let stamp = sim.with(World::stamp);
         if let Request::Store { block, .. } = request {
             sim.world().send_block(from, block);
@@ -308,6 +321,9 @@ impl Host for Process {
         };
         Box::pin(async move {
             let reply = reply.await;
+            if let (Request::Read { block, .. }, Err(Error::NotHere)) = (&request, &reply) {
+                sim.let_conversion_overtake(*block).await;
+            }
             if let Request::Execute { bucket, .. } = request {
                 sim.world().end_command(Sent { origin: to, group: bucket, stamp }, &reply);
             }
@@ -338,7 +354,11 @@ impl Host for Process {
 
     fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>> {
         Box::pin(async move {
-            self.sim.disk_delay(self.id, 1).await;
+            // Some reads take so long that a conversion can overtake the reader.
+            let is_late = self
+                .sim
+                .with(|world| world.settings.store.has_erasure && world.is_faulty && world.random.percent(3));
+            self.sim.disk_delay(self.id, if is_late { SLOW_DISK_MS } else { 1 }).await;
             let mut world = self.sim.world();
             let member = world.member(self.id);
             if self.sim.has(Plant::ChecksumNotChecked) {
@@ -365,12 +385,14 @@ impl Host for Process {
             let mut world = self.sim.world();
             note!(world, "member {} removes {blocks:?}", self.id);
             let keys: Vec<_> = blocks.iter().map(|block| block.to_key()).collect();
+            let to_keep = world.strengths_to_keep(&blocks);
             let member = world.member(self.id);
             if member.folder.failure.is_some() {
                 return Err(Error::Unavailable);
             }
             let removed = member.open().remove(&keys).inspect_err(|error| member.folder.report(error));
             *world.counts.entry("blocks removed").or_default() += keys.len() as u64;
+            world.check_strengths(to_keep);
             world.check_copies("CopiesKept", blocks);
             removed.map_err(from_disk)
         })

@@ -87,7 +87,7 @@ impl World {
 impl Sim {
     /// Proposes a change of the directory at a random member. Returns true if the change is known to be
     /// committed.
-    async fn commit(&self, change: DirectoryChange) -> bool {
+    pub async fn commit(&self, change: DirectoryChange) -> bool {
         let Some(member) = self.with(|world| world.pick(&world.up())) else { return false };
         let sim = self.clone();
         let result =
@@ -144,7 +144,7 @@ impl Sim {
         Some(())
     }
 
-    /// Moves a group or a volume to three random members, and often moves it back soon after.
+    /// Moves a group or a volume to random members, and often moves it back soon after.
     pub fn move_group(&self) -> Option<()> {
         let (group, replicas) = self.with(|world| {
             let (groups, mut replicas): (Vec<_>, _) =
@@ -152,17 +152,23 @@ impl Sim {
             while replicas.len() > 3 {
                 replicas.remove(world.random.below(replicas.len() as u64) as usize);
             }
-            world
-                .pick(&groups)
-                .filter(|group| group.replicas != replicas && replicas.len() == 3)
-                .zip(Some(replicas))
+            let group = world.pick(&groups)?;
+            let count = world.view().directory.coded_volume(group.id).map_or(3, |it| it.code.width().into());
+            while (3..count).contains(&replicas.len()) {
+                let others = Vec::from_iter(world.usable().into_iter().filter(|id| !replicas.contains(id)));
+                replicas.push(world.pick(&others)?);
+            }
+            replicas.sort_unstable();
+            (group.replicas != replicas && replicas.len() == count).then_some((group, replicas))
         })?;
+        let count = replicas.len();
         let place = move |replicas| DirectoryChange::Place(vec![Placement { id: group.id, replicas }]);
         let sim = self.clone();
         self.runtime.spawn(None, async move {
             sim.commit(place(replicas)).await;
             sim.idle(1_500).await;
-            if group.replicas.len() == 3 && sim.with(|world| world.is_faulty && world.random.percent(50)) {
+            if group.replicas.len() == count && sim.with(|world| world.is_faulty && world.random.percent(50))
+            {
                 sim.commit(place(group.replicas)).await;
             }
         });

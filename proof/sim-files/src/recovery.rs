@@ -26,6 +26,9 @@ pub async fn direct(sim: Sim) {
     if sim.settings.store.has_growth {
         sim.runtime.spawn(None, super::growth::run(sim.clone()));
     }
+    if sim.settings.store.has_erasure {
+        sim.runtime.spawn(None, super::erasure::run(sim.clone()));
+    }
     sim.runtime.spawn(None, status::audit(sim.clone()));
     if sim.settings.store.has_lifecycle {
         sim.runtime.spawn(None, nemesis::leap(sim.clone()));
@@ -98,8 +101,36 @@ async fn recover(sim: &Sim) -> Verdict {
     if sim.settings.store.is_attended {
         sweep_twice(sim).await?;
     }
-    until(sim, |world| world.check_no_garbage(|_| false).and_then(|()| world.check_handed_over())).await?;
+    until(sim, |world| world.check_no_garbage(|_, _| false).and_then(|()| world.check_handed_over())).await?;
+    if sim.settings.store.has_erasure {
+        check_repair_ends(sim).await?;
+    }
     read_everything(sim).await
+}
+
+async fn check_repair_ends(sim: &Sim) -> Verdict {
+    let before = sim.with(|world| world.coding.writes);
+    administer(sim, |files| async move {
+        files.repair_all().await;
+        Ok(())
+    })
+    .await?;
+    let mut world = sim.world();
+    let erasure = world.view().directory.erasure().clone();
+    for (what, has_happened) in
+        [("runs that end coded", erasure.code.is_some()), ("codes retired", !erasure.removed.is_empty())]
+    {
+        if has_happened && world.named().next().is_some() {
+            world.count(what);
+        }
+    }
+    // The leaders of shards go on writing new segments.
+    match world.coding.writes - before {
+        writes @ 1.. if !sim.settings.store.has_topics => {
+            Err(("RepairEnds", format!("a comparison writes {writes} pieces")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Restarts the members that could not read some entries of a pack file. A member retries such entries only
@@ -144,17 +175,25 @@ async fn administer<F: Future<Output = Result<(), Error>> + Send + 'static>(
 
 /// Sweeps twice, and checks that no garbage remains. Blobs that are still reserved at the start are exempt.
 /// An abandoned upload's reservation expires only after two sweeps, and until then its blob is not garbage.
-/// The blocks of shards are exempt too, because only the periodic sweeps remove them.
+/// The blocks of shards are exempt too, because only the periodic sweeps remove them. So is a piece that a
+/// member gets during the sweeps: the removal of a coded volume can start a move, which carries garbage
+/// along.
 async fn sweep_twice(sim: &Sim) -> Verdict {
     let of_bucket = |world: &World, block: BlockId| world.buckets.contains_key(&block.bucket);
     let reserved: BTreeSet<BlockId> = sim.with(|world| {
         let blocks = world.stored().map(|(_, block)| block);
         blocks.filter(|block| of_bucket(world, *block) && world.is_listed(*block)).collect()
     });
+    let before: BTreeSet<(u64, BlockId)> = sim.with(|world| world.stored().collect());
     for _ in 0..2 {
         administer(sim, |files| async move { files.sweep_all().await }).await?;
     }
-    sim.with(|world| world.check_no_garbage(|block| reserved.contains(&block) || !of_bucket(world, block)))
+    let has_arrived = |id, block| sim.settings.store.has_erasure && !before.contains(&(id, block));
+    sim.with(|world| {
+        world.check_no_garbage(|id, block| {
+            reserved.contains(&block) || !of_bucket(world, block) || has_arrived(id, block)
+        })
+    })
 }
 
 async fn read_everything(sim: &Sim) -> Verdict {
@@ -186,10 +225,6 @@ impl World {
         self.members.iter().flat_map(|(id, member)| member.block_ids().into_iter().map(|block| (*id, block)))
     }
 
-    fn replicas(&self, block: BlockId) -> &[u64] {
-        self.view().group(block.volume).map_or(&[], |volume| &volume.replicas)
-    }
-
     fn check_expired(&self) -> Verdict {
         for (id, bucket) in &self.buckets {
             let lifecycle = Lifecycle::at_last_midnight(&bucket.rules, self.true_ms());
@@ -204,26 +239,44 @@ impl World {
     }
 
     fn check_replicas(&self) -> Verdict {
+        let directory = &self.view().directory;
         for (block, _) in self.named() {
-            let has_copy = |id: &u64| self.members[id].has_sound(block) && self.members[id].confirms(block);
-            if let Some(id) = self.replicas(block).iter().find(|id| !has_copy(id)) {
-                return Err(("Liveness", format!("member {id} does not get a sound copy of {block:?}")));
+            let target = directory.target_volume(block.volume).and_then(|id| directory.volume(id));
+            let target =
+                target.ok_or(("Liveness", format!("volume {} gets no coded volume", block.volume)))?;
+            for id in &target.replicas {
+                let is_sound = |piece| self.members[id].has_sound(piece) && self.members[id].confirms(piece);
+                if !self.piece_at(*id, block, target.id).is_some_and(is_sound) {
+                    let holders = self.whereabouts(block);
+                    return Err((
+                        "Liveness",
+                        format!("member {id} does not get its piece of {block:?}: {holders}"),
+                    ));
+                }
             }
         }
-        Ok(())
+        match directory.erasure().retired_codes().first() {
+            Some(code) => Err(("Liveness", format!("the volumes of the code {code} are not removed"))),
+            None => Ok(()),
+        }
     }
 
     fn check_handed_over(&self) -> Verdict {
-        match self.stored().find(|(id, block)| !self.replicas(*block).contains(id)) {
+        let is_in_place = |id: u64, piece: BlockId| {
+            let block = self.block_of(piece);
+            self.view().directory.target_volume(block.volume).and_then(|it| self.piece_at(id, block, it))
+                == Some(piece)
+        };
+        match self.stored().find(|(id, piece)| !is_in_place(*id, *piece)) {
             Some((id, block)) => {
-                Err(("Liveness", format!("member {id} keeps {block:?}, of which it is not a replica")))
+                Err(("Liveness", format!("member {id} keeps {block:?}, which belongs elsewhere")))
             }
             None => Ok(()),
         }
     }
 
-    fn check_no_garbage(&self, is_exempt: impl Fn(BlockId) -> bool) -> Verdict {
-        match self.stored().find(|(_, block)| !self.is_named(*block) && !is_exempt(*block)) {
+    fn check_no_garbage(&self, is_exempt: impl Fn(u64, BlockId) -> bool) -> Verdict {
+        match self.stored().find(|(id, block)| !self.is_named(*block) && !is_exempt(*id, *block)) {
             Some((id, block)) => {
                 Err(("NoGarbage", format!("member {id} keeps {block:?}, which no record names")))
             }

@@ -8,8 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_files::{BlockId, Error};
+use quorate_kv::{Directory, DirectoryChange};
 
 use super::world::World;
+use crate::base::notice::View;
 
 #[derive(Default)]
 pub struct Progress {
@@ -17,6 +19,8 @@ pub struct Progress {
     pub undecided: Option<Sent>,
     /// For each block, the generation of its volume at each time that the block was sent.
     generations: BTreeMap<BlockId, BTreeSet<u64>>,
+    /// For each block, the volumes in which a read has missed it, in order. Only a planted bug records them.
+    pub missed: BTreeMap<BlockId, Vec<u32>>,
 }
 
 /// A command that was given to the replica of `group` at the member `origin`.
@@ -51,17 +55,40 @@ impl World {
         }
     }
 
+    /// Records the committed commands of a member's replica that a snapshot makes it skip.
     pub fn observe_snapshot(&mut self, group: u32, member: u64) {
         self.snapshot_at.insert((group, member), self.next_stamp());
+        let committed = self.committed.range((group, member, 0)..=(group, member, u64::MAX));
+        let unanswered =
+            committed.map(|(.., request)| *request).filter(|it| self.waiting.commands.contains_key(it));
+        self.skipped.extend(unanswered.max().map(|request| ((group, member), request)));
+    }
+
+    /// Records that a change of the directory has had no answer. It counts as skipped if it has been
+    /// committed, so that repeating it would do nothing, and its replica has installed a snapshot meanwhile.
+    pub fn end_unanswered_change(&mut self, sent: Sent, change: &DirectoryChange) {
+        let View { members, directory, .. } = self.view();
+        let mut changed = Directory::clone(directory);
+        let voters = Vec::from_iter(members.full_members());
+        let is_committed = changed.change(change, &voters).is_err() || changed == **directory;
+        if is_committed && self.snapshot_at.get(&(sent.group, sent.origin)).is_some_and(|at| *at > sent.stamp)
+        {
+            self.skipped.insert((sent.group, sent.origin), sent.stamp);
+        }
+        self.end_command(sent, &Err::<(), _>(Error::OutcomeUnknown));
+    }
+
+    pub fn is_skipped(&self, Sent { origin, group, stamp }: Sent) -> bool {
+        self.skipped.get(&(group, origin)).is_some_and(|request| *request >= stamp)
     }
 
     /// Returns true if the replica that accepted a command may never learn the command's outcome. That is so
-    /// if the replica has since installed a snapshot, stopped or left its group, or if the bucket is closed.
-    pub fn may_stay_undecided(&self, Sent { origin, group, stamp }: Sent) -> bool {
+    /// if a snapshot has covered the command, if the replica has stopped or left its group, or if the bucket
+    /// is closed.
+    pub fn may_stay_undecided(&self, sent @ Sent { origin, group, stamp }: Sent) -> bool {
         let has_left = self.absent_until.get(&(group, origin)).is_some_and(|until| *until > stamp);
         let has_ended = self.ended_at.get(&(group, origin)).is_some_and(|at| *at > stamp);
-        let has_skipped = self.snapshot_at.get(&(group, origin)).is_some_and(|at| *at > stamp);
-        has_skipped
+        self.is_skipped(sent)
             || self.buckets.get(&group).is_some_and(|it| has_left || has_ended || it.open_since.is_none())
     }
 }

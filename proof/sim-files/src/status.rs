@@ -55,19 +55,18 @@ impl World {
         let now = self.runtime.now();
         for (id, health) in reports.iter().filter(|(_, health)| is_well(health)) {
             let member = &self.members[id];
-            let is_replica = |block: BlockId| {
+            let lacks = |block: BlockId, volume: u32| {
                 // The member counts as a replica only if it has learned of the volume's last move.
-                let (volume, own) = (self.view().group(block.volume), self.view_of(*id).group(block.volume));
-                volume.zip(own).is_some_and(|(volume, own)| {
-                    volume.generation == own.generation && volume.replicas.contains(id)
-                })
+                let [now, own] =
+                    [self.view(), self.view_of(*id)].map(|view| view.group(volume).map(|it| it.generation));
+                now == own
+                    && self.required_piece(*id, block, volume).is_some_and(|piece| !member.confirms(piece))
             };
             let lacking = self.named().find(|(block, since)| {
                 let is_known =
                     are_all_well && since.stamp > self.crashed_at && since.ms + UNNOTICED_MS <= now;
                 (since.stamp < member.started_at || is_known)
-                    && !member.confirms(*block)
-                    && is_replica(*block)
+                    && self.forms(*block).any(|volume| lacks(*block, volume))
             });
             if let Some((block, since)) = lacking {
                 let detail =

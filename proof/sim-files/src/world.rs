@@ -145,6 +145,17 @@ pub struct Topics {
     pub history: topics::History,
 }
 
+/// What the checks of erasure coding remember.
+#[derive(Default)]
+pub struct Coding {
+    /// The bytes of each block, as they were uploaded.
+    pub contents: BTreeMap<BlockId, Bytes>,
+    /// The fragments that a fault has made wrong, with their wrong bytes.
+    pub wrong: BTreeMap<BlockId, Bytes>,
+    /// The number of copies and fragments that members have written.
+    pub writes: u64,
+}
+
 /// The history of the clients' requests. Each request has a number, which also identifies the object version
 /// that the request writes.
 #[derive(Default)]
@@ -196,6 +207,10 @@ pub struct World {
     pub ended_at: BTreeMap<(u32, u64), u64>,
     /// The logical timestamp at which a replica last installed a snapshot, by group and member.
     pub snapshot_at: BTreeMap<(u32, u64), u64>,
+    /// The commands that buckets have committed, each as its group, its origin and its request number.
+    pub committed: BTreeSet<(u32, u64, u64)>,
+    /// The number of the last command that a replica has skipped with a snapshot, by group and member.
+    pub skipped: BTreeMap<(u32, u64), u64>,
     /// The numbers of the `Execute` calls that have arrived. Duplicates are dropped, since a real connection
     /// never delivers a call twice.
     pub delivered: BTreeSet<u64>,
@@ -203,7 +218,8 @@ pub struct World {
     pub views: Vec<View>,
     pub buckets: BTreeMap<u32, BucketGroup>,
     pub topics: Topics,
-    /// For each block, the number of its copies that faults have destroyed.
+    pub coding: Coding,
+    /// For each block, the number of its copies and fragments that faults have destroyed.
     pub losses: BTreeMap<BlockId, usize>,
     /// The fewest replicas that each volume has ever had.
     pub fewest_replicas: BTreeMap<u32, usize>,
@@ -374,10 +390,13 @@ impl Sim {
             absent_until: BTreeMap::new(),
             ended_at: BTreeMap::new(),
             snapshot_at: BTreeMap::new(),
+            committed: BTreeSet::new(),
+            skipped: BTreeMap::new(),
             delivered: BTreeSet::new(),
             views: Vec::new(),
             buckets: BTreeMap::new(),
             topics: Topics::default(),
+            coding: Coding::default(),
             losses: BTreeMap::new(),
             fewest_replicas: BTreeMap::new(),
             joined: BTreeMap::new(),

@@ -1,23 +1,8 @@
 //! The table of all planted bugs.
 
 use super::definition::bugs;
+use super::scopes::*;
 use crate::protocol::Protocol;
-
-const ANY: &[Protocol] = &Protocol::CONSENSUS;
-const ATOMIC: &[Protocol] = &Protocol::ATOMIC;
-const TWO_PHASE: &[Protocol] = &[Protocol::TwoPhase];
-const THREE_PHASE: &[Protocol] = &[Protocol::ThreePhase];
-const RAFT: &[Protocol] = &[Protocol::Raft];
-const PAXOS: &[Protocol] = &[Protocol::Paxos];
-const ZAB: &[Protocol] = &[Protocol::Zab];
-const CHORD: &[Protocol] = &[Protocol::Chord];
-const FILES: &[Protocol] = &[Protocol::Files];
-const TOPICS: &[Protocol] = &[Protocol::Topics];
-const CACHES: &[Protocol] = &[Protocol::Caches];
-const SHARDS: &[Protocol] = &[Protocol::Shards];
-const MIRROR: &[Protocol] = &[Protocol::Mirror];
-/// The protocols that store promises separately from accepted entries.
-const PROMISING: &[Protocol] = &[Protocol::Paxos, Protocol::Zab];
 
 bugs! {
     /// A restarted node has forgotten its vote.
@@ -424,6 +409,22 @@ bugs! {
         "a member that is connected is taken to answer";
     UnknownTakenForNone: "unknown-taken-for-none", FILES, "the property StatusTrue",
         "a member that has not counted its missing blocks reports none";
+    ParityNotAwaited: "parity-not-awaited", FILES, "the property ToleranceKept",
+        "copies are removed once the data fragments are confirmed";
+    TwoPositionsAtOneMember: "two-positions-at-one-member", FILES, "the property ToleranceKept",
+        "two confirmations of a stripe come from one member";
+    MarkedPieceConfirmed: "marked-piece-confirmed", FILES, "the property ToleranceKept",
+        "members with different directories each remove one form of a block, relying on the other";
+    FragmentsSwept: "fragments-swept", FILES, "the property ToleranceKept",
+        "the sweep asks the owner about the id of a coded volume, which no record names";
+    DecodedBlockUnchecked: "decoded-block-unchecked", FILES, "the property PieceRight",
+        "repair stores what it has decoded from a wrong fragment";
+    ReaderGivesUp: "reader-gives-up", FILES, "the property Available",
+        "a reader tries each form of a block only once";
+    CodedBlockFetched: "coded-block-fetched", FILES, "the property RepairEnds",
+        "repair fetches the copies of a coded block again";
+    FragmentsLeaveWithMember: "fragments-leave-with-member", FILES, "the property RemovalSafe",
+        "members that are removed count on each other's fragments";
     SequencesForgotten: "sequences-forgotten", TOPICS, "the property ProducerOrder",
         "a restored shard does not learn its producers' sequence numbers from the tails";
     TailDeletedEarly: "tail-deleted-early", TOPICS, "the property Durable",

@@ -69,6 +69,8 @@ pub struct Store {
     pub has_rebuilds: bool,
     /// Whether volumes and shards are added during the run. No seed draws this.
     pub has_growth: bool,
+    /// Whether an operator sets and changes the erasure code. No seed draws this.
+    pub has_erasure: bool,
 }
 
 impl Store {
@@ -96,6 +98,7 @@ impl Store {
             has_trash: false,
             has_rebuilds: false,
             has_growth: false,
+            has_erasure: false,
         }
     }
 }
@@ -195,6 +198,11 @@ impl Swarm {
         // Lifecycle rules make the clocks leap ahead by days. After a day a partition forgets its producers,
         // and may then store a repeated batch twice.
         self.files.has_lifecycle &= !self.files.has_topics;
+        if self.files.has_erasure {
+            // A part of a block has at least 64 bytes, and most data fragments should have some of it.
+            self.files.block_bytes = self.files.block_bytes.max(160);
+            self.chaos_us = self.chaos_us.max(5_000_000);
+        }
         self.load.watchers = 0;
         self.load.leases = false;
         self.load.compact = false;

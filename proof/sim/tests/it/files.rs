@@ -27,6 +27,17 @@ fn the_first_seeds_violate_no_property() {
     assert_passes(0..10, options(0));
 }
 
+fn with_erasure(seed: u64) -> Options {
+    let mut options = Options { nodes: Some(6), ..options(seed) };
+    options.plan.set("files.has_erasure=1").expect("settings");
+    options
+}
+
+#[test]
+fn the_first_seeds_with_erasure_coding_violate_no_property() {
+    assert_passes(0..4, with_erasure(0));
+}
+
 /// In these runs, a follower forwards a burst of proposals over a network that reorders them.
 #[test]
 fn requests_succeed_while_forwarded_proposals_are_reordered() {
@@ -42,7 +53,7 @@ fn requests_succeed_while_forwarded_proposals_are_reordered() {
 fn a_write_that_its_replica_skips_with_a_snapshot_may_stay_undecided() {
     let report = run(&options(2_019_040_290), None);
     assert_eq!(report.failure, None);
-    assert!(report.stats.files.contains_key("writes left undecided"));
+    assert!(report.stats.files.contains_key("writes skipped by snapshots"));
 }
 
 #[test]
@@ -84,6 +95,14 @@ const PLANTED: &[(Plant, &str)] = &[
     (Plant::UnlockedByOwnClock, "LockHeld"),
     (Plant::HangUnnoticed, "Prompt"),
     (Plant::UnknownTakenForNone, "StatusTrue"),
+    (Plant::ParityNotAwaited, "ToleranceKept"),
+    (Plant::TwoPositionsAtOneMember, "ToleranceKept"),
+    (Plant::MarkedPieceConfirmed, "ToleranceKept"),
+    (Plant::FragmentsSwept, "ToleranceKept"),
+    (Plant::DecodedBlockUnchecked, "PieceRight"),
+    (Plant::ReaderGivesUp, "Available"),
+    (Plant::CodedBlockFetched, "RepairEnds"),
+    (Plant::FragmentsLeaveWithMember, "RemovalSafe"),
 ];
 
 /// Returns the options of a run with a planted bug. Some of the bugs show only in a rare race, so they get
@@ -108,6 +127,21 @@ fn planted(seed: u64, plant: Plant) -> Options {
         Plant::GapSkipped => "files.is_attended=1,files.sweep_ms=900,files.repair_ms=15000",
         Plant::PositionKept => "files.is_attended=1,files.has_rebuilds=1",
         Plant::UnlockedByOwnClock => "files.has_lifecycle=1,files.has_versions=1,files.has_locks=1",
+        Plant::ReaderGivesUp => {
+            options.nodes = Some(6);
+            options.plan.allow("none").expect("a list of faults");
+            "files.has_erasure=1,files.buckets=1,load.clients=10,retain_entries=1000"
+        }
+        Plant::ParityNotAwaited
+        | Plant::TwoPositionsAtOneMember
+        | Plant::MarkedPieceConfirmed
+        | Plant::FragmentsSwept
+        | Plant::DecodedBlockUnchecked
+        | Plant::CodedBlockFetched
+        | Plant::FragmentsLeaveWithMember => {
+            options.nodes = Some(6);
+            "files.has_erasure=1"
+        }
         _ => "",
     };
     options.plan.set(settings).expect("settings");
@@ -177,6 +211,17 @@ mod long {
         let own = FaultClass::ALL.iter().copied().filter(|class| class.group() == Group::Files);
         for class in own.chain([Loss, Slow, Duplicates, Partition, Crash, Blackout, Pause, Wipe]) {
             assert!(stats.faults[class.counters()[0] as usize] > 0, "no run had {}", class.name());
+        }
+    }
+
+    #[test]
+    fn erasure_coding_violates_no_property_while_codes_change() {
+        let stats = explore(0..60, 2, with_erasure(0), |report| {
+            assert_eq!(report.failure, None);
+            true
+        });
+        for name in ["runs that end coded", "codes retired", "fragments falsified"] {
+            assert!(stats.files.contains_key(name), "no run had {name}");
         }
     }
 
