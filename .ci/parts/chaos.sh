@@ -3,10 +3,10 @@
 # shellcheck source=.ci/lib/all.sh
 source "$(dirname "$0")/../lib/all.sh"
 
-# chaos PROTOCOL FLAG...: the members run the release build. The clients are paced, so their debug build is fast enough.
+# chaos NAME FLAG...: the members run the release build. The clients are paced, so their debug build is fast enough.
 chaos() {
     PYTHONPATH=target/clients/shop target/debug/quorate-lab chaos --binary target/release/quorate --keep-going \
-        --application "examples/shop/shop.py \$ENV_FILE soak" --logs "target/chaos/$1" --protocol "$@"
+        --application "examples/shop/shop.py \$ENV_FILE soak" --logs "target/chaos/$1" "${@:2}"
 }
 
 install_consumers() {
@@ -26,7 +26,8 @@ step install_consumers
 step build_release
 step cargo build --locked --workspace --tests --bins
 
-step chaos raft --sweep
+step chaos raft --protocol raft --sweep
 step consumers
-step chaos paxos --seed 2 --seconds "${CHAOS_SECONDS:-300}"
-step chaos zab --seed 3 --seconds "${CHAOS_SECONDS:-300}"
+step chaos erasure --erasure --seed 5 --seconds "${CHAOS_SECONDS:-300}"
+step chaos paxos --protocol paxos --seed 2 --seconds "${CHAOS_SECONDS:-300}"
+step chaos zab --protocol zab --seed 3 --seconds "${CHAOS_SECONDS:-300}"

@@ -72,6 +72,8 @@ pub struct Options {
     pub timeout: Duration,
     /// If true, a violation ends the run only if the cluster has not recovered.
     pub keeps_going: bool,
+    /// If true, erasure coding is turned on before one fault, and off before the next.
+    pub has_erasure: bool,
     /// An existing folder for the members' logs and the clients' errors.
     pub logs: Option<PathBuf>,
 }

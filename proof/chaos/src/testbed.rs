@@ -36,6 +36,7 @@ pub struct Testbed {
     pub timeout: Duration,
     /// The time between two writes of one client.
     pub interval: Duration,
+    pub has_erasure: bool,
     ids: [u64; MEMBERS],
     logs: Option<PathBuf>,
 }
@@ -64,6 +65,7 @@ impl Testbed {
             starts: Arc::default(),
             timeout: options.timeout,
             interval: options.interval,
+            has_erasure: options.has_erasure,
             ids: [0; MEMBERS],
             logs: options.logs.clone(),
         };

@@ -19,6 +19,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_wire::{FrameDecoder, Hello};
@@ -62,6 +64,7 @@ type Rules = BTreeMap<Link, Rule>;
 /// One proxy in front of each member; closed on drop.
 pub struct Proxies {
     rules: watch::Sender<Rules>,
+    bytes: Arc<AtomicU64>,
     _runtime: Runtime,
 }
 
@@ -74,11 +77,17 @@ impl Proxies {
     pub fn start(cluster: &Cluster) -> io::Result<Proxies> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let (rules, _) = watch::channel(Rules::new());
+        let bytes = Arc::<AtomicU64>::default();
         for at in 0..cluster.len() {
             let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", cluster.proxy_port(at))))?;
-            runtime.spawn(accept(listener, at, cluster.peer_port(at), rules.subscribe()));
+            runtime.spawn(accept(listener, at, cluster.peer_port(at), rules.subscribe(), bytes.clone()));
         }
-        Ok(Proxies { rules, _runtime: runtime })
+        Ok(Proxies { rules, bytes, _runtime: runtime })
+    }
+
+    /// Returns the bytes that all members have sent each other so far.
+    pub fn sent_bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
     }
 
     pub fn set(&self, link: Link, change: impl FnOnce(&mut Rule)) {
@@ -95,16 +104,23 @@ impl Proxies {
     }
 }
 
-async fn accept(listener: TcpListener, to: usize, port: u16, rules: watch::Receiver<Rules>) {
+async fn accept(
+    listener: TcpListener,
+    to: usize,
+    port: u16,
+    rules: watch::Receiver<Rules>,
+    bytes: Arc<AtomicU64>,
+) {
     loop {
         let Ok((socket, _)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
         let rules = rules.clone();
+        let bytes = bytes.clone();
         tokio::spawn(async move {
             // Errors are ignored: both sockets are closed in any case, and the member dials again.
-            let _ = connection(socket, to, port, rules).await;
+            let _ = connection(socket, to, port, rules, &bytes).await;
         });
     }
 }
@@ -114,6 +130,7 @@ async fn connection(
     to: usize,
     port: u16,
     mut rules: watch::Receiver<Rules>,
+    bytes: &AtomicU64,
 ) -> io::Result<()> {
     from.set_nodelay(true)?;
     let greeting = tokio::time::timeout(GREETING, greeting(&mut from)).await;
@@ -137,8 +154,8 @@ async fn connection(
     let (from_read, from_write) = from.into_split();
     let (into_read, into_write) = into.into_split();
     let mut watched = rules.clone();
-    let there = pump(from_read, into_write, link, rules.clone());
-    let back = pump(into_read, from_write, link, rules);
+    let there = pump(from_read, into_write, link, rules.clone(), bytes);
+    let back = pump(into_read, from_write, link, rules, bytes);
     tokio::select! {
         result = async { tokio::try_join!(there, back) } => result.map(drop),
         _ = watched.wait_for(|rules| rule(rules).epoch != epoch) => Ok(()),
@@ -167,6 +184,7 @@ async fn pump(
     mut into: OwnedWriteHalf,
     link: Link,
     mut rules: watch::Receiver<Rules>,
+    bytes: &AtomicU64,
 ) -> io::Result<()> {
     let (sender, mut chunks) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS);
     let mut reading = rules.clone();
@@ -175,6 +193,7 @@ async fn pump(
             let mut chunk = vec![0; CHUNK_BYTES];
             let count = from.read(&mut chunk).await?;
             chunk.truncate(count);
+            bytes.fetch_add(count as u64, Ordering::Relaxed);
             let delay = reading.borrow_and_update().get(&link).map_or(Duration::ZERO, |rule| rule.delay);
             if count == 0 || sender.send((Instant::now() + delay, chunk)).await.is_err() {
                 return Ok::<(), io::Error>(());

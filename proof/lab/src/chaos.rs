@@ -53,6 +53,9 @@ pub(crate) struct Chaos {
     /// Hit only members in this role
     #[arg(long, value_name = "ROLE", value_parser = Role::ALL.map(Role::name))]
     target: Option<String>,
+    /// Convert all data to the erasure code 2+2 before one fault, and back to copies during the next
+    #[arg(long, conflicts_with = "careless")]
+    erasure: bool,
     /// Go on after a violation, if the cluster has recovered
     #[arg(long)]
     keep_going: bool,
@@ -102,6 +105,7 @@ impl Chaos {
             interval: Duration::from_millis(self.interval_ms),
             timeout: Duration::from_millis(self.timeout_ms),
             keeps_going: self.keep_going,
+            has_erasure: self.erasure,
             logs: self.logs.clone(),
         };
         let mut report = None;

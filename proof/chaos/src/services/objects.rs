@@ -15,7 +15,7 @@ use quorate_harness::{Cluster, TIMEOUT};
 use super::{Client, Position, Service, parse_entry};
 use crate::careless::Habit;
 use crate::history::{Description, Entry, Streaming, WriteId};
-use crate::testbed::Testbed;
+use crate::testbed::{RECOVERY_TIMEOUT, Testbed, list};
 use crate::{MEMBERS, Result, retry};
 
 const BUCKETS: [&str; 4] = ["chaos-0", "chaos-1", "chaos-2", "chaos-3"];
@@ -52,6 +52,11 @@ impl Objects {
         }))
     }
 
+    /// The code is the cluster's, so only one of the two services changes it.
+    fn changes_code(&self, testbed: &Testbed) -> bool {
+        testbed.has_erasure && self.name == SIZES[1].0
+    }
+
     fn client(&self, member: usize) -> s3::Client {
         s3::Client::dialing(self.dialers[member].clone(), KEY_ID, SECRET)
     }
@@ -69,6 +74,30 @@ impl Service for Objects {
     fn describe(&self) -> Description {
         let groups = BUCKETS.map(|bucket| format!("bucket {bucket}")).into();
         Description { name: self.name, groups, partitions: 1, streaming: Streaming::None }
+    }
+
+    /// With 2+2, one of the five members can be drained.
+    fn begin_change(&self, testbed: &Testbed) -> Result<()> {
+        if !self.changes_code(testbed) {
+            return Ok(());
+        }
+        if testbed.operate("files erasure")?["code"].is_string() {
+            return testbed.operate("files erasure off --rate 100kB").map(drop);
+        }
+        testbed.operate("files erasure 2+2 --rate 100MB")?;
+        testbed.operate("files sweep --code").map(drop)
+    }
+
+    fn await_change(&self, testbed: &Testbed) -> Result<()> {
+        if !self.changes_code(testbed) {
+            return Ok(());
+        }
+        testbed.operate("files erasure --rate 100MB")?;
+        retry(RECOVERY_TIMEOUT, || {
+            let status = testbed.ask("files erasure")?;
+            let is_done = list(&status["earlier_codes"]).next().is_none() && status["degraded_bytes"] == 0;
+            if is_done { Ok(()) } else { Err(format!("the conversion does not end: {status}").into()) }
+        })
     }
 
     fn store_bulk(&self, testbed: &Testbed) -> Result<()> {

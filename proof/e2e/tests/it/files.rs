@@ -13,6 +13,7 @@ mod copies;
 mod degraded;
 mod durability;
 mod encryption;
+mod erasure;
 mod folders;
 mod histories;
 mod lifecycle;

@@ -17,6 +17,7 @@ mod exclusive {
             interval: Duration::from_secs(2),
             timeout: Duration::from_secs(10),
             keeps_going: false,
+            has_erasure: false,
             logs: None,
         };
         assert_eq!(quorate_chaos::run(&options, |text| print!("{text}")), []);

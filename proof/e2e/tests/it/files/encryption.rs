@@ -70,7 +70,7 @@ fn files_with(folder: &Path, text: &str) -> String {
     String::from_utf8_lossy(&output.expect("grep runs").stdout).into()
 }
 
-fn write_keys(path: &Path, keys: &[u8]) -> String {
+pub fn write_keys(path: &Path, keys: &[u8]) -> String {
     let lines: String = keys.iter().map(|byte| STANDARD.encode([*byte; 32]) + "\n").collect();
     std::fs::write(path, lines).expect("written");
     format!("--s3-master-key-file={}", path.display())

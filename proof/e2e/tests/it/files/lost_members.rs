@@ -52,7 +52,7 @@ fn planned(plan: &Value, fate: &str) -> BTreeSet<String> {
     names(groups(plan).filter(|group| group["fate"] == fate))
 }
 
-fn lost_objects(losses: &Value) -> BTreeSet<String> {
+pub fn lost_objects(losses: &Value) -> BTreeSet<String> {
     assert_eq!(losses["failures"], Value::Array(Vec::new()));
     let objects = losses["objects"].as_array().expect("objects").iter();
     objects.map(|object| object["key"].as_str().expect("a key").to_owned()).collect()
