@@ -47,6 +47,7 @@ tests:
       - {series: 'quorate_files_counted', values: 1x40}
       - {series: 'quorate_files_full', values: 0x40}
       - {series: 'quorate_files_differing_buckets', values: 0x40}
+      - {series: 'quorate_files_fragment_mismatches_total', values: 3x40}
       - {series: 'quorate_s3_requests_total{operation="GetObject",status="404"}', values: 0+50x40}
       - {series: 'quorate_s3_requests_total{operation="PutObject",status="501"}', values: 0+46x40}
       - {series: 'quorate_s3_requests_total{operation="PutObject",status="503"}', values: 0+4x40}
@@ -114,6 +115,7 @@ tests:
       - {series: 'quorate_files_counted', values: 0x40}
       - {series: 'quorate_files_full', values: 1x40}
       - {series: 'quorate_files_differing_buckets', values: 1x40}
+      - {series: 'quorate_files_fragment_mismatches_total', values: 0x20 1x19}
       - {series: 'quorate_s3_requests_total{operation="GetObject",status="200"}', values: 0+94x40}
       - {series: 'quorate_s3_requests_total{operation="GetObject",status="500"}', values: 0+3x40}
       - {series: 'quorate_s3_requests_total{operation="PutObject",status="507"}', values: 0+3x40}
@@ -167,6 +169,7 @@ tests:
           - {labels: '{alertname="QuorateBlockDiskFailing"}', value: 1}
           - {labels: '{alertname="QuorateBlocksUncounted"}', value: 1}
           - {labels: '{alertname="QuorateObjectStoreFull"}', value: 1}
+          - {labels: '{alertname="QuorateFragmentMismatch"}', value: 1}
           - {labels: '{alertname="QuorateFilesNearlyUsed"}', value: 1}
           - {labels: '{alertname="QuorateProducersWait"}', value: 1}
           - {labels: '{alertname="QuorateKafkaRequestsFail"}', value: 1}
@@ -206,3 +209,18 @@ tests:
           - {labels: '{alertname="QuorateBackupOld",job="once"}', value: 1}
           - {labels: '{alertname="QuorateCertificateExpires",file="cert-file"}', value: 1}
           - {labels: '{alertname="QuorateApplicationFull",application="shop"}', value: 1}
+
+  - name: a conversion over seven hours
+    interval: 4m
+    input_series:
+      - {series: 'quorate_files_conversion_held_up{instance="stuck"}', values: 1x105}
+      - {series: 'quorate_files_conversion_held_up{instance="twice"}', values: 1x50 0x2 1x51}
+      - {series: 'quorate_files_conversion_held_up{instance="never"}', values: 0x105}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5h55m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 7h
+        exp_samples:
+          - {labels: '{alertname="QuorateConversionHeldUp",instance="stuck"}', value: 1}

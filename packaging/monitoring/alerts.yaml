@@ -159,6 +159,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A disk of {{ $labels.instance }} is full, and takes no more objects: delete some, or add members."
+      - alert: QuorateConversionHeldUp
+        # A member that restarts or is replaced holds it up, too. The data keeps its old form meanwhile.
+        expr: quorate_files_conversion_held_up == 1
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot convert blocks of objects: see quorate files erasure."
+      - alert: QuorateFragmentMismatch
+        # The member that counts a mismatch has read the fragment, and need not be the one that holds it.
+        expr: increase(quorate_files_fragment_mismatches_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found a wrong fragment: run quorate files scrub --deep."
       - alert: QuorateFilesNearlyUsed
         expr: process_open_fds{job=~".*quorate.*"} / process_max_fds > 0.8
         for: 10m

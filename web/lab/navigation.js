@@ -15,6 +15,7 @@ const PLACES = /** @type {const} */ ([
   ["three-phase", "./#tour=three-phase", "3PC", "三阶段提交"],
   ["hashing", "scenes/#scene=hashing", "Hashing", "一致性哈希"],
   ["chord", "./#tour=chord", "Chord"],
+  ["erasure", "scenes/#scene=erasure", "Erasure", "纠删码"],
   ["mapreduce", "scenes/#scene=mapreduce", "MapReduce"],
   ["gallery", "./#gallery", "Mistakes", "经典错误"],
 ]);

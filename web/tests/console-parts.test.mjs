@@ -15,10 +15,10 @@ import { linksTable } from "../console/operations/links.js";
 import { en as operations } from "../console/operations/text.js";
 import { EVERYTHING, covers, intersect, merge, withPrefix } from "../console/ranges.js";
 import { keyHash, parseHash } from "../console/route.js";
-import { en as s3 } from "../console/s3/text.js";
+import { en as s3, zh as s3Chinese } from "../console/s3/text.js";
 import { formatQuota, formatUsage, parseQuota } from "../console/sizes.js";
 import { en } from "../console/text/en.js";
-import { repairsView } from "../console/s3/views/repairs.js";
+import { erasureSummary, repairsView } from "../console/s3/views/repairs.js";
 import { findings } from "../console/views/verdict.js";
 
 const { fromText, spell } = bytes;
@@ -287,6 +287,53 @@ test("repairs mention blocks that take far more than their size", () => {
   const member = (/** @type {number} */ used) => ({ id: String(used), report: { bytes: 1e8 }, health: { counted: true, used_bytes: used } });
   const shown = texts(repairsView({ ...en, ...s3 }, clusterWith({ files: { volumes: 64, members: [member(2e8), member(1e9)] } })));
   assert.deepEqual(shown.filter((text) => /^(badge|warn)/u.test(text)).toSorted(), ["badge up: ok", "warn: takes 1 GB on the disk"]);
+});
+
+/** The texts of the card of erasure coding, and of its summary. @param {object | undefined} erasure */
+function erasureTexts(erasure, words = s3) {
+  const files = { volumes: 64, members: ["1", "2", "3"].map((id) => ({ id })), erasure };
+  const all = texts(repairsView({ ...en, ...words }, clusterWith({ files })));
+  const start = all.indexOf(`: ${words.erasure.title}`);
+  const summary = texts(erasureSummary({ ...en, ...words }, files));
+  return { card: start < 0 ? [] : all.slice(start + 1), summary };
+}
+
+test("erasure coding is shown once it has been set, with figures while data has a code", () => {
+  assert.deepEqual(erasureTexts(undefined), { card: [], summary: [] });
+  assert.deepEqual(erasureTexts({ rate_bytes: "50000000" }), { card: [": Code", ": off"], summary: [] });
+  const erasure = { code: "4+2", coded_bytes: "5000000", rate_bytes: "50000000", members: [{}, {}, {}] };
+  const { card, summary } = erasureTexts(erasure);
+  assert.equal(card.slice(0, -1).join(""),
+    ": Code: 4+2: Coded: 5 MB: Waiting: 0 B: Degraded: 0 B: Limit for each member: 50 MB/s");
+  assert.deepEqual(summary, ["soft: Erasure code 4+2"]);
+  const back = erasureTexts({ earlier_codes: ["4+2", "3+2"], degraded_bytes: "2000", members: [{}, {}] });
+  assert.deepEqual(back.card.filter((text) => /^warn|conversion/u.test(text)), [
+    "warn: 2 kB",
+    "warn: These figures lack 1 member that did not answer.",
+    ": The conversion from 4+2 and 3+2 has not ended yet.",
+  ]);
+  assert.deepEqual(back.summary, ["warn: Erasure code off, 2 kB degraded"]);
+});
+
+test("a conversion that is held up says why, as text, and a misfit hides the members' obstacles", () => {
+  const obstacle = "<b>c</b> is down";
+  const members = [{ name: "b", obstacle }, { name: "a", obstacle }, { name: "d" }];
+  const problems = (/** @type {object} */ erasure, words = s3) =>
+    erasureTexts({ code: "4+2", ...erasure }, words).card.filter((text) => text.startsWith("problem"));
+  assert.deepEqual(problems({ members }), [`problem: The conversion is held up: ${obstacle} (at a, b).`]);
+  assert.deepEqual(problems({ members }, s3Chinese), [`problem: 转换受阻：${obstacle}（成员 a, b）。`]);
+  assert.deepEqual(problems({ members, misfit: "few" }), ["problem: The conversion is held up: few."]);
+  assert.equal(problems({ members: [..."abcdefg"].map((name) => ({ name, obstacle: name })) }).length, 5);
+  const { summary } = erasureTexts({ code: "4+2", members });
+  assert.deepEqual(summary, ["warn: Erasure code 4+2, conversion held up"]);
+});
+
+test("a deep scrub is advised after a mismatch, until one has replaced a fragment", () => {
+  const isAdvised = (/** @type {object[]} */ ...members) =>
+    erasureTexts({ code: "4+2", members }).card.includes(": quorate files scrub --deep");
+  assert(!isAdvised({}, { mismatches: "0" }));
+  assert(isAdvised({}, { mismatches: "2" }));
+  assert(!isAdvised({ replaced: "1" }, { mismatches: "2" }));
 });
 
 test("deleting the only object of the last page turns back", async () => {

@@ -110,6 +110,40 @@ async function detection(page, _, reach) {
 }
 
 /** @type {Check} */
+async function erasure(page, { erasure: words }, reach) {
+  const pixels = (/** @type {string} */ selector) => page.locator(`${selector} canvas`)
+    .evaluateAll((all) => all.map((canvas) => /** @type {HTMLCanvasElement} */ (canvas).toDataURL()));
+  const report = () => read(page, ".answer .report > *");
+  const block = await pixels(".block");
+  assert.deepEqual([block.length, await pixels(".disk")], [1, []]);
+  assert.deepEqual([await number(page, ".space"), await number(page, ".copies")], [150, 300]);
+  await reach(3);
+  const stripe = await pixels(".disk");
+  assert.equal(new Set(stripe).size, 6);
+  assert.deepEqual(await report(), [words.fetched("D1 D2 D3 D4"), words.matches]);
+  await reach(4);
+  assert.deepEqual(await report(), [words.fetched("D1 D3 P1 P2"), words.computed("D2 D4"), words.matches]);
+  assert.deepEqual(await pixels(".answer"), block);
+  await reach(5);
+  assert.deepEqual(await pixels(".rebuilt"), [stripe[1]]);
+  await reach(6);
+  assert.deepEqual([await read(page, ".verdict"), await pixels(".answer")], [[words.tooFew(3, 4)], []]);
+  await reach(8);
+  assert.deepEqual((await report()).slice(1, 3), [words.differs("P1"), words.rejected("D2")]);
+  assert.notDeepEqual(await pixels(".rejected"), [stripe[1]]);
+  assert.deepEqual(await pixels(".answer"), block);
+  await reach(9);
+  assert.deepEqual(await pixels(".disk"), stripe);
+  await reach(10);
+  assert.deepEqual([await number(page, ".space"), (await pixels(".disk")).length], [137, 11]);
+  for (const act of ["data 2", "parity 1", "write", "corrupt 1", "lose 3", "rebuild 3"]) {
+    await press(page, act);
+  }
+  assert.deepEqual(await read(page, ".verdict"), [words.mismatch]);
+  assert.deepEqual(await read(page, ".lost h3"), ["P1"], "nothing is rebuilt from a wrong block");
+}
+
+/** @type {Check} */
 async function mapreduce(page, { mapreduce: words }, reach) {
   assert.match(await page.innerText("#stage .note"), /recording|记录/);
   await reach(6);
@@ -121,7 +155,7 @@ async function mapreduce(page, { mapreduce: words }, reach) {
   assert.equal(await page.locator(".task.traced").count(), 13);
 }
 
-const CHECKS = { synod, cap, hashing, detection, mapreduce };
+const CHECKS = { synod, cap, hashing, detection, erasure, mapreduce };
 
 for (const [locale, texts] of Object.entries({ en, zh })) {
   /** @type {Promise<Page> | undefined} */
@@ -157,12 +191,35 @@ for (const [locale, texts] of Object.entries({ en, zh })) {
   }
 }
 
+const instantiate = () =>
+  new World(new WebAssembly.Module(readFileSync(new URL("../lab/scenes.wasm", import.meta.url))));
+
+test("a block is read if and only if as many fragments are sound as it has parts", () => {
+  const world = instantiate();
+  for (let lost = 0; lost < 2 ** 5; lost += 1) {
+    const losses = [1, 2, 3, 4, 5].filter((disk) => lost & (1 << (disk - 1)));
+    for (const corrupt of [[], ...[1, 2, 3, 4, 5].filter((it) => !losses.includes(it)).map((it) => [it])]) {
+      const acts = [...losses.map((disk) => `lose ${disk}`), ...corrupt.map((disk) => `corrupt ${disk}`)];
+      const [state] = /** @type {any[]} */ (world.ask(["erasure,data 3,write", ...acts, "read"].join()));
+      assert.deepEqual(state.outcome.block, acts.length <= 2 ? state.block : null, acts.join());
+    }
+  }
+  const refused = ["read", "lose 1", "data 9", "write,lose 7", "write,rebuild 1", "write,lose 1,corrupt 1"];
+  for (const acts of [...refused, "write,corrupt 1,corrupt 2"]) {
+    assert.throws(() => world.ask(`erasure,${acts}`), /is impossible$/, acts);
+  }
+});
+
 test("the module plays or refuses any acts, and never panics", () => {
-  const world = new World(new WebAssembly.Module(readFileSync(new URL("../lab/scenes.wasm", import.meta.url))));
+  const world = instantiate();
   let seed = 1;
   const pick = (/** @type {string[]} */ list) => list[(seed = (seed * 48_271) % 2_147_483_647) % list.length];
   const values = ["", "", "0", "1", "2", "3", "4", "5", "A", "B", "A 12", "200", "3000", "-1", "4294967295", "茶"];
-  const verbs = { synod: "begin deliver lose toggle quorum", cap: "write read split heal", hashing: "add remove virtual bound", detection: "timeout delay" };
+  const verbs = {
+    synod: "begin deliver lose toggle quorum", cap: "write read split heal",
+    hashing: "add remove virtual bound", detection: "timeout delay",
+    erasure: "data parity", "erasure,write": "write read lose corrupt rebuild",
+  };
   for (const [name, known] of Object.entries(verbs)) {
     let request = name;
     for (let round = 0; round < 50; round += 1) {

@@ -10,6 +10,7 @@
 //! | `cap` | Raft and the mirror's store | `write NODE`, `read NODE`, `split NODES`, `heal` |
 //! | `hashing` | the ring | `add`, `remove NODE`, `virtual COUNT`, `bound PERCENT` |
 //! | `detection` | Raft | `timeout MS`, `delay MS` |
+//! | `erasure` | the erasure code | `data K`, `parity M`, `write`, `read`, `lose DISK`, `corrupt DISK`, `rebuild DISK` |
 //!
 //! An invalid request is answered with a line of the kind `error`. The tests are in `web/tests`.
 
@@ -17,6 +18,7 @@
 
 mod cap;
 mod detection;
+mod erasure;
 #[expect(unsafe_code, reason = "JavaScript finds functions by their names, which `no_mangle` keeps")]
 pub mod exports;
 mod hashing;
@@ -51,6 +53,7 @@ fn play(request: &str) -> Result<Value, String> {
         "cap" => Box::new(cap::Cap::new()),
         "hashing" => Box::new(hashing::Hashing::new()),
         "detection" => Box::new(detection::Detection::new()),
+        "erasure" => Box::new(erasure::Erasure::new()),
         name => return Err(format!("there is no scene {name:?}")),
     };
     if acts.clone().count() > MAX_ACTS {

@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { isAccessKeys, isUnavailable } from "../findings.js";
 import { groupsOf, served } from "../views/cards.js";
 import { en, zh } from "./text.js";
-import { repairSummary } from "./views/repairs.js";
+import { erasureSummary, repairSummary } from "./views/repairs.js";
 
 /** @type {import('../services.js').Service<import('./text.js').Words>} */
 export const service = {
@@ -30,7 +30,10 @@ export const service = {
     {
       title: "volumes",
       page: "repairs",
-      view: (words, known) => [served(words, groupsOf(known, "volume")), known.files && repairSummary(words, known.files)],
+      view: (words, known) => [
+        served(words, groupsOf(known, "volume")),
+        known.files && [repairSummary(words, known.files), erasureSummary(words, known.files)],
+      ],
     },
   ],
 };

@@ -147,6 +147,38 @@ export const en = {
     },
   },
 
+  erasure: {
+    title: "Erasure coding",
+    why:
+      "Sizes are without redundancy. Waiting data is not converted yet, and may be too young for it. " +
+      "Degraded data is in volumes that lack fragments, or have a member that does not answer.",
+    code: "Code",
+    off: "off",
+    coded: "Coded",
+    waiting: "Waiting",
+    degraded: "Degraded",
+    rate: "Limit for each member",
+    mismatch: "A fragment has differed from its block. Run ",
+    /** @param {string} size */
+    perSecond: (size) => `${size}/s`,
+    /** @param {number} count */
+    silent: (count) => `These figures lack ${counted(count, "member", "members")} that did not answer.`,
+    /** @param {string[]} codes */
+    converting: (codes) => `The conversion from ${codes.join(" and ")} has not ended yet.`,
+    /** @param {string} why */
+    heldUp: (why) => `The conversion is held up: ${why}.`,
+    /** @param {string} why @param {string} names */
+    at: (why, names) => `${why} (at ${names})`,
+    /** @param {string} code */
+    summary: (code) => `Erasure code ${code}`,
+    troubles: {
+      /** @param {string} size */
+      degraded: (size) => `${size} degraded`,
+      heldUp: "conversion held up",
+      mismatch: "needs a deep scrub",
+    },
+  },
+
   share: {
     open: "Share",
     /** @param {string} key */
@@ -284,6 +316,29 @@ export const zh = {
       leaving: (count) => `正在移交 ${count} 个卷`,
       fetching: (percent) => `正在取回（已有 ${percent} %）`,
       scrubbing: (done, all) => `正在校验（${number.format(done)} / ${number.format(all)}）`,
+    },
+  },
+
+  erasure: {
+    title: "纠删码",
+    why: "大小不含冗余。等待中的数据尚未转换，也可能是写入不久。降级的数据所在的卷缺少分片，或有成员没有应答。",
+    code: "编码",
+    off: "已关闭",
+    coded: "已编码",
+    waiting: "等待中",
+    degraded: "已降级",
+    rate: "每个成员的限速",
+    mismatch: "有分片与其数据块不一致。请运行 ",
+    perSecond: (size) => `${size}/s`,
+    silent: (count) => `这些数字不含 ${count} 个没有应答的成员。`,
+    converting: (codes) => `从 ${codes.join(" 和 ")} 的转换尚未结束。`,
+    heldUp: (why) => `转换受阻：${why}。`,
+    at: (why, names) => `${why}（成员 ${names}）`,
+    summary: (code) => `纠删码 ${code}`,
+    troubles: {
+      degraded: (size) => `${size} 已降级`,
+      heldUp: "转换受阻",
+      mismatch: "需要深度校验",
     },
   },
 

@@ -8,6 +8,7 @@ import { Preferences } from "../preferences.js";
 import { references } from "../references.js";
 import { cap } from "./cap.js";
 import { detection } from "./detection.js";
+import { erasure } from "./erasure.js";
 import { hashing } from "./hashing.js";
 import { mapreduce } from "./mapreduce.js";
 import { synod } from "./synod.js";
@@ -16,7 +17,7 @@ import { texts as zh } from "./text/zh.js";
 
 /** @import { Scene, Texts } from "./parts.js" */
 
-const SCENES = { synod, cap, hashing, detection, mapreduce };
+const SCENES = { synod, cap, hashing, detection, erasure, mapreduce };
 
 /** @typedef {keyof typeof SCENES} Name */
 /** @typedef {{ name: Name, step: number, acts: string[] }} Address */

@@ -1,9 +1,10 @@
-// What each member stores of the objects' blocks, and what it lacks: the figures of `quorate files status`.
+// What each member stores of the objects' blocks, and what it lacks: the figures of `quorate files status`,
+// with those of erasure coding.
 
 import { hex } from "../../api.js";
 import { h } from "../../dom.js";
 import { byName } from "../../models/cluster.js";
-import { problem, size, table } from "../../views/parts.js";
+import { card, problem, size, table } from "../../views/parts.js";
 
 /** @typedef {import('../text.js').Words} Words */
 /** @typedef {import('../../api.js').Answer} Answer */
@@ -13,6 +14,9 @@ const CLOCK_OFFSET = 60_000;
 
 /** Disk use is reported above twice the blocks' size plus this. Pack files have tables and padding. */
 const OVERHEAD = 32 * 2 ** 20;
+
+/** The most obstacles that are listed, as on the command line. */
+const MAX_OBSTACLES = 5;
 
 /**
  * @param {Words} words
@@ -30,7 +34,7 @@ export function repairsView(words, { known: { files, filesError } }) {
     return { key: id, cells: [...cells, figure("damaged"), figure("fetched"), figure("swept"), state(text, member)] };
   });
   const silent = new Set(named.flatMap((/** @type {Answer} */ { health }) => health?.silent_buckets ?? []));
-  return h(
+  const repairs = h(
     "section.card",
     {},
     h("h2", {}, words.repairs),
@@ -40,6 +44,7 @@ export function repairsView(words, { known: { files, filesError } }) {
     silent.size > 0 && h("p.alarm", {}, text.silent([...silent].join(", "))),
     table([words.member.name, text.volumes, text.blocks, text.size, text.missing, text.damaged, text.fetched, text.swept, text.state], rows),
   );
+  return [repairs, erasureView(words, files)];
 }
 
 /** It answers, but may lack more blocks than it says. @param {Answer} member */
@@ -99,6 +104,87 @@ function state({ states: text }, member) {
   ].filter(Boolean);
   if (bad.length + busy.length === 0) return h("span.badge.up", {}, text.ok);
   return h(bad.length > 0 ? "span.alarm" : "span.warn", {}, [...bad, ...busy].join("; "));
+}
+
+/**
+ * Why members do not convert what is due. Those with the same obstacle share a line.
+ *
+ * @param {Words["erasure"]} text
+ * @param {Answer} erasure
+ * @returns {string[]}
+ */
+function obstacles(text, { misfit, members = [] }) {
+  if (misfit) return [misfit];
+  /** @type {Map<string, string[]>} */
+  const names = new Map();
+  for (const { id, name, obstacle } of members) {
+    if (obstacle) names.set(obstacle, [...(names.get(obstacle) ?? []), name || hex(id)]);
+  }
+  return [...names].slice(0, MAX_OBSTACLES).map(([why, at]) => text.at(why, at.toSorted().join(", ")));
+}
+
+/**
+ * The counters never fall, so the advice ends once a deep scrub has replaced a fragment.
+ *
+ * @param {Answer} erasure
+ */
+function needsDeepScrub({ members = [] }) {
+  const hasCounted = (/** @type {string} */ field) =>
+    members.some((/** @type {Answer} */ member) => Number(member[field] ?? 0) > 0);
+  return hasCounted("mismatches") && !hasCounted("replaced");
+}
+
+/** Some data has a code, or is to get one. @param {Answer} erasure */
+function isInUse(erasure) {
+  return Boolean(erasure?.code || erasure?.earlier_codes?.length);
+}
+
+/**
+ * The figures of `quorate files erasure`.
+ *
+ * @param {Words} words
+ * @param {Answer} files
+ */
+function erasureView({ erasure: text }, { erasure, members = [] }) {
+  if (!erasure) return null;
+  const { code, earlier_codes: earlier = [], members: answering = [] } = erasure;
+  /** @type {(name: string, value: string, tone?: string) => import('../../dom.js').Child} */
+  const fact = (name, value, tone = "") => h("div", {}, h("dt", {}, name), h(`dd${tone}`, {}, value));
+  const bytes = (/** @type {string} */ name) => Number(erasure[`${name}_bytes`] ?? 0);
+  const silent = members.length - answering.length;
+  const figures = isInUse(erasure) && [
+    fact(text.coded, size(bytes("coded"))),
+    fact(text.waiting, size(bytes("waiting"))),
+    fact(text.degraded, size(bytes("degraded")), bytes("degraded") > 0 ? ".warn" : ""),
+    fact(text.rate, text.perSecond(size(bytes("rate")))),
+  ];
+  return card(
+    text.title,
+    h("dl.facts", {}, fact(text.code, code || text.off), figures),
+    figures && h("p.soft", {}, text.why),
+    figures && silent > 0 && h("p.warn", {}, text.silent(silent)),
+    earlier.length > 0 && h("p", {}, text.converting(earlier)),
+    obstacles(text, erasure).map((why) => h("p.problem", {}, text.heldUp(why))),
+    needsDeepScrub(erasure) && h("p.problem", {}, text.mismatch, h("code", {}, "quorate files scrub --deep")),
+  );
+}
+
+/**
+ * One line for the first page.
+ *
+ * @param {Words} words
+ * @param {Answer} files
+ */
+export function erasureSummary({ erasure: text }, { erasure }) {
+  if (!isInUse(erasure)) return null;
+  const degraded = Number(erasure.degraded_bytes ?? 0);
+  const troubles = [
+    degraded > 0 && text.troubles.degraded(size(degraded)),
+    obstacles(text, erasure).length > 0 && text.troubles.heldUp,
+    needsDeepScrub(erasure) && text.troubles.mismatch,
+  ].filter(Boolean);
+  const summary = [text.summary(erasure.code || text.off), ...troubles].join(", ");
+  return h(troubles.length > 0 ? "p.warn" : "p.soft", {}, summary);
 }
 
 /**

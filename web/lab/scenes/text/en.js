@@ -174,6 +174,68 @@ const detection = {
   ],
 };
 
+const erasure = {
+  title: "Erasure coding",
+  data: "Data fragments", parity: "Parity fragments", block: "The block", answer: "What is read",
+  write: "Write", read: "Read", lose: "Lose", corrupt: "Corrupt", rebuild: "Rebuild",
+  kinds: { data: "data", parity: "parity" },
+  conditions: { empty: "empty", lost: "lost", corrupt: "corrupt", rejected: "rejected", rebuilt: "rebuilt" },
+  space: "of its size is stored", losses: "of the disks can be lost", unreadable: "Unreadable",
+  matches: "The checksum matches", mismatch: "No subset matches the checksum",
+  copies: (/** @type {number} */ count) => `for ${count} copies instead`,
+  bytes: (/** @type {number} */ count) => `${count} bytes, one for each pixel`,
+  needs: (/** @type {number} */ count) => `from any ${count} fragments`,
+  fetched: (/** @type {string} */ names) => `Fetched ${names}`,
+  differs: (/** @type {string} */ more) => `Wrong checksum${more && `, so fetched ${more}`}`,
+  rejected: (/** @type {string} */ names) => `Decoded without ${names}`,
+  computed: (/** @type {string} */ names) => `Computed ${names} with parity`,
+  rebuilt: (/** @type {string} */ name) => `${name} is rebuilt`,
+  tooFew: (/** @type {number} */ left, /** @type {number} */ needed) =>
+    `Too few fragments: ${left} of ${needed}`,
+  note: "Each box is a disk, and shows the bytes of its fragment. One fragment can be corrupt at a time.",
+  help: `Choose a code and write the block. Then lose disks, corrupt a fragment, and read. Does it matter
+    which disks are lost, or only how many?`,
+  terms: [
+    "*Stripe*: the k data and m parity fragments of a block.",
+    "*Erasure*: a loss whose place is known.",
+    "*Reed-Solomon*: a code in which any k fragments give the block back.",
+    "*Degraded read*: one that needs parity.",
+    "*Scrub*: reading data to find damage early.",
+  ],
+  steps: [
+    ["Copies are expensive", `This picture is a *block* of {block.length} bytes. To survive the loss of any
+      {parity} disks, *replication* keeps three copies, which take {spaceOfCopies}% of its size. An *erasure
+      code* survives the same losses with {space}%.`],
+    ["Cut and encode", `The code {data}+{parity} cuts the block into {data} *data fragments*, and computes
+      {parity} *parity fragments* of the same size. Each of those mixes all the data, in a different way.
+      Every fragment of this *stripe* goes to a disk of its own.`],
+    ["A healthy read", `The data fragments are plain parts of the block: the code is *systematic*. So a read
+      only joins them, and checks the result against the block's *checksum*, which each fragment carries.
+      The parity is not even fetched.`],
+    ["Two disks fail", `The summit and the sun are gone, and no disk has a copy of them. But each parity
+      fragment is an equation over the data, and two equations give two unknowns. This *degraded read*
+      returns every byte. With a *Reed-Solomon* code, *any {data} fragments will do*.`],
+    ["Rebuild", `The stripe cannot take another loss, so repair is urgent. A new disk fetches
+      {outcome.fetched.length} fragments, decodes the block, encodes it again, and keeps its own fragment.
+      That is the price of the saved space: *{data} bytes are read for each that is rebuilt*.`],
+    ["One loss too many", `Two more disks fail before the second rebuild. Only {outcome.fetched.length}
+      fragments are left, and one equation cannot give two unknowns. The block is unreadable until a disk
+      returns. So the fragments of a stripe belong on machines that *fail independently*.`],
+    ["A wrong fragment", `Write the block again, and change some bytes of D2. A lost fragment is an
+      *erasure*: its place is known. This *silent corruption* is worse, because the disk still answers. The
+      decoder alone would return a wrong picture, and no error.`],
+    ["The checksum rejects it", `The first {data} fragments give a block with the wrong checksum. The reader
+      does not know which is to blame. It fetches one more, and tries subsets until the checksum matches. The
+      one that passes leaves D2 out, and *the reader gets the right bytes*.`],
+    ["Scrub", `Until it is replaced, a wrong fragment is as bad as a lost one. A *scrub* finds it before it
+      is needed: it decodes the block, encodes it again, and compares. A fragment is replaced only from a
+      block whose checksum is right, so a repair cannot spread the damage.`],
+    ["A wider code", `{data}+{parity} survives {parity} losses, and takes only {space}%. But it needs
+      {disks.length} machines, and this rebuild had to read {outcome.fetched.length} of them. Wider codes
+      trade *repair traffic* for space. Now choose a code, and try to break it.`],
+  ],
+};
+
 const mapreduce = {
   title: "MapReduce and lineage",
   phase: "Recorded run", phases: ["Plan", "Map", "Reduce", "Crash", "Recovery", "End"],
@@ -226,7 +288,7 @@ const mapreduce = {
 };
 
 export const texts = {
-  synod, cap, hashing, detection, mapreduce,
+  synod, cap, hashing, detection, erasure, mapreduce,
   node: "Node", roles: { leader: "leader", follower: "follower", leaderless: "no leader", down: "crashed" },
   terms: "In the textbook", reset: "Start again", undo: "Undo", experiment: "Your experiment",
   resume: "“Back” returns to the tour.", failed: "This cannot be played: ",

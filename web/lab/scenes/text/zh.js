@@ -153,6 +153,57 @@ const detection = {
   ],
 };
 
+/** @type {Texts["erasure"]} */
+const erasure = {
+  title: "纠删码",
+  data: "数据分片", parity: "校验分片", block: "数据块", answer: "读到的内容",
+  write: "写入", read: "读取", lose: "丢失", corrupt: "损坏", rebuild: "重建",
+  kinds: { data: "数据", parity: "校验" },
+  conditions: { empty: "空", lost: "已丢失", corrupt: "已损坏", rejected: "已排除", rebuilt: "已重建" },
+  space: "占用的空间", losses: "块磁盘可以丢失", unreadable: "无法读取",
+  matches: "校验和一致", mismatch: "没有一种组合符合校验和",
+  copies: (count) => `改存 ${count} 个副本所需`,
+  bytes: (count) => `${count} 字节，每个像素一字节`,
+  needs: (count) => `来自任意 ${count} 个分片`,
+  fetched: (names) => `取回 ${names}`,
+  differs: (more) => `校验和不符${more && `，再取回 ${more}`}`,
+  rejected: (names) => `排除 ${names} 后解码`,
+  computed: (names) => `借助校验分片算出 ${names}`,
+  rebuilt: (name) => `${name} 已重建`,
+  tooFew: (left, needed) => `分片不足：需要 ${needed} 个，只剩 ${left} 个`,
+  note: "每个方框是一块磁盘，画的是其分片的字节。同一时间只能损坏一个分片。",
+  help: "选一种编码并写入数据块，然后丢失磁盘、损坏分片，再读取。要紧的是丢了哪几块，还是丢了多少块？",
+  terms: [
+    "*条带*（stripe）：k 个数据分片加 m 个校验分片。",
+    "*擦除*（erasure）：位置已知的丢失。",
+    "*Reed-Solomon 码*：任意 k 个分片即可还原。",
+    "*降级读*（degraded read）：用到校验分片的读取。",
+    "*巡检*（scrub）：主动读取数据，尽早发现损坏。",
+  ],
+  steps: [
+    ["副本很贵", "这幅图是一个 {block.length} 字节的*数据块*。要容忍任意 {parity} 块磁盘丢失，"
+      + "*复制*需要三个副本，占用 {spaceOfCopies}% 的空间。*纠删码*（erasure code）只用 {space}% 就能做到。"],
+    ["切分与编码", "{data}+{parity} 编码把数据块切成 {data} 个*数据分片*，再算出 {parity} 个同样大小的*校验分片*。"
+      + "每个校验分片都以不同的方式混合了全部数据。这个*条带*的每个分片各存一块磁盘。"],
+    ["正常的读取", "数据分片就是数据块的原样片段，这样的编码叫*系统码*。读取时只需把它们拼起来，"
+      + "再与每个分片都带着的整块*校验和*比对。校验分片根本不用取回。"],
+    ["两块磁盘坏了", "山顶和太阳丢了，没有哪块磁盘存有它们的副本。但每个校验分片都是关于数据的一个方程，"
+      + "两个方程能解出两个未知数。这次*降级读*一个字节也不少：用 *Reed-Solomon 码*，*任意 {data} 个分片都够用*。"],
+    ["重建", "条带经不起再丢一块，必须尽快修复。新磁盘取回 {outcome.fetched.length} 个分片，解出数据块，"
+      + "重新编码，留下自己的那一片。这就是节省空间的代价：*每重建 1 个字节，要读 {data} 个字节*。"],
+    ["多丢了一块", "第二次重建之前，又坏了两块磁盘。只剩 {outcome.fetched.length} 个分片，一个方程解不出两个未知数。"
+      + "除非有磁盘恢复，否则数据块无法读取。所以同一条带的分片要放在*故障互不相关*的机器上。"],
+    ["分片出错", "重新写入数据块，再改动 D2 的一些字节。分片丢失叫*擦除*，位置是已知的。"
+      + "这种*静默损坏*更麻烦，因为磁盘照常应答。单靠解码器，只会得到一幅错误的图，而且不报错。"],
+    ["校验和把它排除", "前 {data} 个分片拼出的数据块校验和不符，但读取方不知道错在哪一片。"
+      + "它再取回一片，逐一尝试各种组合，直到校验和一致。通过的组合不含 D2，*读到的字节仍然正确*。"],
+    ["巡检", "出错的分片在替换之前与丢失无异。*巡检*能提前发现它：解出数据块，重新编码，再作比较。"
+      + "只有校验和正确的数据块才会用来替换分片，所以修复不会扩散损坏。"],
+    ["更宽的编码", "{data}+{parity} 能容忍 {parity} 块磁盘丢失，却只占 {space}% 的空间。但它需要 {disks.length} 台机器，"
+      + "这次重建读了其中 {outcome.fetched.length} 台。更宽的编码是用*修复流量*换空间。现在自己选一种编码，试着弄坏它。"],
+  ],
+};
+
 /** @type {Texts["mapreduce"]} */
 const mapreduce = {
   title: "MapReduce 与血缘",
@@ -198,7 +249,7 @@ const mapreduce = {
 
 /** @type {Texts} */
 export const texts = {
-  synod, cap, hashing, detection, mapreduce,
+  synod, cap, hashing, detection, erasure, mapreduce,
   node: "节点", roles: { leader: "领导者", follower: "跟随者", leaderless: "无领导者", down: "已宕机" },
   terms: "教科书里的术语", reset: "重新开始", undo: "撤销", experiment: "你的实验",
   resume: "点击“上一步”回到导览。", failed: "无法演示：",
