@@ -141,6 +141,12 @@ ROWS = {
         slowest("put-large"),
         *rate("get-large", "GETs of 16 MiB, 4 clients, MiB per second", unit="ms"),
     ],
+    "erasure": [
+        Row("space.percent", "space, % of the objects' size"),
+        *rate("coded", "GETs of 16 MiB, 4 clients, MiB per second", unit="ms"),
+        *rate("degraded", "the same with one member down", unit="ms"),
+        *rate("copies", "the same while Quorate still has copies", unit="ms"),
+    ],
     "kafka": [
         *rate("synced", "records per second, if Kafka syncs too", is_in_readme=True),
         slowest("synced"),

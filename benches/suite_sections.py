@@ -234,6 +234,34 @@ def objects(run: Run) -> None:
             run.record(side, f"put-{load.name}", **load.put(start, run.long_seconds))
 
 
+def erasure_coding(run: Run) -> None:
+    load = Objects("large", files.LARGE_CLIENTS, files.LARGE_BYTES)
+    count = run.size(16, 2)
+    with files_servers.Quorate(run.options.program, 6) as ours, files_servers.MinioCluster(run.options.minio, 6, 2) as theirs:
+        sides: list[files_servers.S3Servers] = [ours, theirs]
+
+        def get(name: str) -> None:
+            words = ["get", load.clients, load.size_bytes, count, run.size(2, 1)]
+            for servers in sides:
+                servers.until_success(*servers.load_command(*words))
+            for side, servers in run.turns(sides):
+                run.record(side, name, **load.figures([servers.load(*words)]))
+
+        for servers in sides:
+            servers.load("put", load.clients, load.size_bytes, count, 600)
+        get("copies")
+        ours.until_success(*ours.client_command("files", "erasure", "4+2", "--rate", "1GB"))
+        ours.until_success(*ours.client_command("files", "sweep", "--code"))
+        for side, pattern in (OURS, "*/files/pack-*"), (THEIRS, f"disk*/{files_servers.BUCKET}/**/*"):
+            allocated = sum(512 * path.stat().st_blocks for path in sides[side].folder.glob(pattern))
+            run.record(side, "space", percent=100 * allocated / (count * load.size_bytes))
+        get("coded")
+        for servers in sides:
+            servers.kill(len(servers.s3_ports) - 1)
+            servers.s3_ports.pop()
+        get("degraded")
+
+
 def topics(run: Run) -> None:
     options = kafka.Options(run.options.jars, pathlib.Path(run.options.program), etcd=None, heap="1g", rounds=ROUNDS, scale=1)
     seconds = run.long_seconds
@@ -340,5 +368,6 @@ SECTIONS = {
     "etcd": Section(puts_and_reads, "etcd", 280, 65),
     "updates": Section(updates, "etcd", 200, 65),
     "cache": Section(caches, "Valkey", 240, 60),
+    "erasure": Section(erasure_coding, "MinIO", 90),
     "s3": Section(objects, "MinIO", 315, 65, disk_gb=35),
 }

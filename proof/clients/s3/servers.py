@@ -117,3 +117,17 @@ class Minio(S3Servers):
         os.sync()
         self.launch(0)
         self.until_success(*self.load_command("folders"))
+
+
+class MinioCluster(Minio):
+    """Processes with one folder each. An object has one shard in each folder, of which `parity` are parity."""
+
+    def __init__(self, minio: str, members: int, parity: int) -> None:
+        super().__init__(minio)
+        self.s3_ports = free_ports(members)
+        drives = [f"{url(port)}{self.folder}/disk{at}" for at, port in enumerate(self.s3_ports)]
+        self.commands = [
+            [minio, "server", "--quiet", f"--address=127.0.0.1:{port}", f"--certs-dir={self.folder / 'certs'}", *drives]
+            for port in self.s3_ports
+        ]
+        self.environment["MINIO_STORAGE_CLASS_STANDARD"] = f"EC:{parity}"
