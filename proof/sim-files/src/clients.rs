@@ -367,8 +367,12 @@ impl Request {
         let range: Range<u64> = start..if is_whole { size } else { start + self.below(size + 2) };
         let mut expected = data.slice(start as usize..range.end.min(size) as usize);
         let mut download = bucket.download(&object.content, range.clone());
+        // The blocks of a deleted bucket are removed at once, also under a download.
+        let is_deleted = || !self.sim.world().view().groups().any(|group| group.id == bucket.id());
+        let excuse =
+            |error| if error == Error::Unreadable && is_deleted() { Error::NoSuchBucket } else { error };
         let wrong = loop {
-            match download.next().await? {
+            match download.next().await.map_err(excuse)? {
                 Some(piece) if !piece.is_empty() && expected.starts_with(&piece) => {
                     expected = expected.slice(piece.len()..)
                 }

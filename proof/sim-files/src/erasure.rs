@@ -2,10 +2,12 @@
 //!
 //! Blobs would be old enough only after most runs, so the operator often asks for a conversion.
 
-use quorate_files::{BlockId, Request};
+use quorate_files::{BlockId, Error, Request, Response};
 use quorate_kv::{Code, DirectoryChange, ErasureChange};
 
 use super::world::{Sim, World, note};
+
+type Reply = Result<Response, Error>;
 
 /// The interval between the operator's commands after the faults.
 const CHECK_MS: u64 = 1_000;
@@ -35,25 +37,31 @@ pub async fn run(sim: Sim) {
 }
 
 impl Sim {
-    /// Sometimes holds up a client's read that has missed a piece of a block's new form, until the old form
-    /// is gone. Otherwise a conversion would hardly ever overtake a read.
-    pub async fn let_conversion_overtake(&self, piece: BlockId) {
-        let is_converting = |world: &mut World| {
-            let block = world.block_of(piece);
-            let is_readable = |volume| volume != piece.volume && world.strength_in(block, volume) > 0;
-            world.view().directory.target_volume(block.volume) == Some(piece.volume)
-                && world.forms(block).any(is_readable)
-                && world.is_named(block)
-        };
-        let is_held = self.with(|world| {
-            world.requests.contains_key(&self.runtime.current_task())
-                && is_converting(world)
-                && world.random.percent(50)
+    /// Sometimes delays a client's read of a block's old form until `member` has removed its piece. Otherwise
+    /// a conversion would hardly ever overtake a read.
+    pub async fn let_conversion_overtake(&self, member: u64, piece: BlockId, reply: Reply) -> Reply {
+        let block = self.with(|world| world.block_of(piece));
+        let is_converting =
+            |world: &mut World| world.view().directory.is_outdated(piece.volume) && world.is_named(block);
+        let is_delayed = self.with(|world| {
+            let progress = world.requests.get(&self.runtime.current_task())?;
+            let has_missed = progress.missed.get(&block).is_some_and(|missed| !missed.is_empty());
+            Some(reply.is_ok() && is_converting(world) && (has_missed || world.random.percent(10)))
         });
+        if is_delayed != Some(true) {
+            return reply;
+        }
+        self.look_for_new_form_first(block);
         let end_ms = self.runtime.now() + CHECK_MS;
-        while is_held && self.runtime.now() < end_ms && self.with(is_converting) {
+        while self.runtime.now() < end_ms && self.with(is_converting) {
+            if !self.with(|world| world.members[&member].has_sound(piece)) {
+                self.with(|world| world.count("reads overtaken by a conversion"));
+                self.with(|world| world.record_miss(block, piece.volume));
+                return Err(Error::NotHere);
+            }
             self.runtime.sleep(HOLD_STEP_MS).await;
         }
+        reply
     }
 
     fn set_code(&self, code: Option<Code>) {
@@ -89,6 +97,14 @@ impl Sim {
 }
 
 impl World {
+    /// Records that the current request has not found a block in a volume.
+    pub fn record_miss(&mut self, block: BlockId, volume: u32) {
+        if let Some(progress) = self.requests.get_mut(&self.runtime.current_task()) {
+            let missed = progress.missed.entry(block).or_default();
+            missed.extend((!missed.contains(&volume)).then_some(volume));
+        }
+    }
+
     /// Returns the codes that fit the cluster, and `None` for copies if `with_copies` is set.
     fn choices(&self, with_copies: bool) -> Vec<Option<Code>> {
         let view = self.view();

@@ -26,13 +26,11 @@ impl World {
         Ok(Response::Checksums(BTreeMap::from_iter(checksums)))
     }
 
-    /// Returns true if the current request has missed a block in the form of `piece`, and then in the other.
-    fn has_missed_both_forms(&mut self, piece: BlockId, is_missing: bool) -> bool {
-        let block = self.block_of(piece);
-        let Some(progress) = self.requests.get_mut(&self.runtime.current_task()) else { return false };
-        let missed = progress.missed.entry(block).or_default();
-        missed.extend(Some(piece.volume).filter(|volume| is_missing && !missed.contains(volume)));
-        missed.len() > 1 && missed[0] == piece.volume
+    /// Returns true if the current request has missed a block in the form of `piece`, and then in another.
+    fn has_missed_both_forms(&self, piece: BlockId) -> bool {
+        let progress = self.requests.get(&self.runtime.current_task());
+        let missed = progress.and_then(|progress| progress.missed.get(&self.block_of(piece)));
+        missed.is_some_and(|missed| missed.contains(&piece.volume) && missed.last() != Some(&piece.volume))
     }
 }
 
@@ -89,17 +87,22 @@ impl Sim {
         (self.has(Plant::FragmentsSwept) && blobs.iter().any(has_fragments)).then(|| blobs.clone())
     }
 
+    /// Lets the reader that gives up begin with the form that a block is going to have.
+    pub fn look_for_new_form_first(&self, block: BlockId) {
+        let mut world = self.world();
+        let target = world.view().directory.target_volume(block.volume);
+        let absent = target.filter(|volume| world.strength_in(block, *volume) == 0);
+        if let Some(volume) = absent.filter(|_| self.has(Plant::ReaderGivesUp)) {
+            world.record_miss(block, volume);
+        }
+    }
+
     /// Alters the reply to a read if the planted bug makes the caller misread it.
     pub fn misread_piece(&self, piece: BlockId, reply: Reply) -> Reply {
-        let mut world = self.world();
+        let world = self.world();
         let is_client = world.requests.contains_key(&self.runtime.current_task());
         match (self.plant, reply) {
-            (Some(Plant::ReaderGivesUp), reply) => {
-                match world.has_missed_both_forms(piece, reply == Err(Error::NotHere)) {
-                    true => Err(Error::NotHere),
-                    false => reply,
-                }
-            }
+            (Some(Plant::ReaderGivesUp), _) if world.has_missed_both_forms(piece) => Err(Error::NotHere),
             // With the trailer of the falsified block, the wrong parity passes the check.
             (Some(Plant::DecodedBlockUnchecked), Ok(Response::Data(data)))
                 if !is_client && world.is_fragment(piece) =>

@@ -320,9 +320,9 @@ impl Host for Process {
             _ => Box::pin(async { Err(Error::Unavailable) }),
         };
         Box::pin(async move {
-            let reply = reply.await;
-            if let (Request::Read { block, .. }, Err(Error::NotHere)) = (&request, &reply) {
-                sim.let_conversion_overtake(*block).await;
+            let mut reply = reply.await;
+            if let Request::Read { block, .. } = request {
+                reply = sim.let_conversion_overtake(to, block, reply).await;
             }
             if let Request::Execute { bucket, .. } = request {
                 sim.world().end_command(Sent { origin: to, group: bucket, stamp }, &reply);

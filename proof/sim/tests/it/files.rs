@@ -220,7 +220,9 @@ mod long {
             assert_eq!(report.failure, None);
             true
         });
-        for name in ["runs that end coded", "codes retired", "fragments falsified"] {
+        for name in
+            ["runs that end coded", "codes retired", "fragments falsified", "reads overtaken by a conversion"]
+        {
             assert!(stats.files.contains_key(name), "no run had {name}");
         }
     }
