@@ -144,7 +144,7 @@ ROWS = {
     "erasure": [
         Row("space.percent", "space, % of the objects' size"),
         *rate("coded", "GETs of 16 MiB, 4 clients, MiB per second", unit="ms"),
-        *rate("degraded", "the same with one member down", unit="ms"),
+        *rate("degraded", "the same without one member or folder", unit="ms"),
         *rate("copies", "the same while Quorate still has copies", unit="ms"),
     ],
     "kafka": [

@@ -237,7 +237,7 @@ def objects(run: Run) -> None:
 def erasure_coding(run: Run) -> None:
     load = Objects("large", files.LARGE_CLIENTS, files.LARGE_BYTES)
     count = run.size(16, 2)
-    with files_servers.Quorate(run.options.program, 6) as ours, files_servers.MinioCluster(run.options.minio, 6, 2) as theirs:
+    with files_servers.Quorate(run.options.program, 6) as ours, files_servers.CodedMinio(run.options.minio) as theirs:
         sides: list[files_servers.S3Servers] = [ours, theirs]
 
         def get(name: str) -> None:
@@ -256,9 +256,9 @@ def erasure_coding(run: Run) -> None:
             allocated = sum(512 * path.stat().st_blocks for path in sides[side].folder.glob(pattern))
             run.record(side, "space", percent=100 * allocated / (count * load.size_bytes))
         get("coded")
-        for servers in sides:
-            servers.kill(len(servers.s3_ports) - 1)
-            servers.s3_ports.pop()
+        ours.kill(5)
+        ours.s3_ports.pop()
+        theirs.lose_disk()
         get("degraded")
 
 

@@ -119,15 +119,15 @@ class Minio(S3Servers):
         self.until_success(*self.load_command("folders"))
 
 
-class MinioCluster(Minio):
-    """Processes with one folder each. An object has one shard in each folder, of which `parity` are parity."""
+class CodedMinio(Minio):
+    """One process with six folders. An object has four shards of data and two of parity."""
 
-    def __init__(self, minio: str, members: int, parity: int) -> None:
+    def __init__(self, minio: str) -> None:
         super().__init__(minio)
-        self.s3_ports = free_ports(members)
-        drives = [f"{url(port)}{self.folder}/disk{at}" for at, port in enumerate(self.s3_ports)]
-        self.commands = [
-            [minio, "server", "--quiet", f"--address=127.0.0.1:{port}", f"--certs-dir={self.folder / 'certs'}", *drives]
-            for port in self.s3_ports
-        ]
-        self.environment["MINIO_STORAGE_CLASS_STANDARD"] = f"EC:{parity}"
+        self.commands[0][-1] = f"{self.folder}/disk{{1...6}}"
+        self.environment["MINIO_STORAGE_CLASS_STANDARD"] = "EC:2"
+
+    def lose_disk(self) -> None:
+        """Put a file in the place of a folder, which MinIO would otherwise heal."""
+        (self.folder / "disk6").rename(self.folder / "lost")
+        (self.folder / "disk6").touch()
