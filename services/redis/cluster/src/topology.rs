@@ -7,10 +7,15 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::ops::RangeInclusive;
 
 /// How long a request waits for a shard. Once a shard has had no leader for so long, requests fail at once.
 pub(crate) const TIMEOUT_MS: u64 = 7_000;
+
+/// For how long a node still scans a shard that it has led. A client learns of the new leader only from a
+/// request with a key, and would meanwhile scan that shard nowhere.
+const FORMER_LEADER_MS: u64 = 60_000;
 
 /// The id of a shard's group.
 pub type ShardId = u32;
@@ -65,6 +70,8 @@ pub struct Topology {
     /// For each range, the other node that leads its shard, as an index into the nodes.
     redirects: Vec<Option<usize>>,
     leaderless_since_ms: BTreeMap<ShardId, u64>,
+    /// When this member last ceased to lead a shard.
+    led_until_ms: BTreeMap<ShardId, u64>,
 }
 
 impl Topology {
@@ -78,6 +85,7 @@ impl Topology {
         let mut owners = BTreeMap::new();
         let mut leaders = BTreeMap::new();
         let mut leaderless_since_ms = BTreeMap::new();
+        let mut led_until_ms = BTreeMap::new();
         for shard in &layout.shards {
             let holder = shard.leader.iter().chain(&shard.replicas).find_map(|member| index(*member));
             owners.insert(shard.id, layout.nodes.get(holder.unwrap_or(0)).map_or(own, |node| node.member));
@@ -86,10 +94,15 @@ impl Topology {
                 let since_ms = previous.and_then(|it| it.leaderless_since_ms.get(&shard.id).copied());
                 leaderless_since_ms.insert(shard.id, since_ms.unwrap_or(now_ms));
             }
+            if let Some(previous) = previous.filter(|_| shard.leader != Some(own)) {
+                let has_ceased = previous.leader(shard.id) == Some(own);
+                let until_ms = has_ceased.then_some(now_ms).or(previous.led_until_ms.get(&shard.id).copied());
+                led_until_ms.extend(until_ms.map(|until_ms| (shard.id, until_ms)));
+            }
         }
         let redirects = layout.ranges.iter().map(|(_, shard)| leaders.get(shard).copied()).collect();
         let masters = choose_masters(&layout, &owners);
-        Topology { layout, owners, masters, redirects, leaderless_since_ms }
+        Topology { layout, owners, masters, redirects, leaderless_since_ms, led_until_ms }
     }
 
     fn range_index(&self, slot: u16) -> usize {
@@ -113,6 +126,16 @@ impl Topology {
 
     pub(crate) fn leader(&self, shard: ShardId) -> Option<u64> {
         self.layout.shards.iter().find(|it| it.id == shard)?.leader
+    }
+
+    /// Returns the shards with slots that this member has ceased to lead, the most recent first. The number
+    /// says how many of them a new scan includes.
+    pub(crate) fn formerly_led(&self, now_ms: u64) -> (Vec<ShardId>, usize) {
+        let mut all =
+            Vec::from_iter(self.led_until_ms.iter().filter(|(shard, _)| self.slot_count(**shard) > 0));
+        all.sort_by_key(|(_, until_ms)| Reverse(**until_ms));
+        let recent = all.partition_point(|(_, until_ms)| now_ms < **until_ms + FORMER_LEADER_MS);
+        (all.into_iter().map(|(shard, _)| *shard).collect(), recent)
     }
 
     /// Returns the master of a replica, or else the node itself.

@@ -3,7 +3,7 @@
 //! A request about all keys names no slot, so a shard cannot tell that it was routed by an old topology. A
 //! *guard* therefore precedes and follows it, which the shard declines unless it has the expected slots.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -86,17 +86,27 @@ impl Router {
         self.fan_out(command, Scope::Node, merge, request);
     }
 
+    /// Returns a client's cursor with the shard at which it is, or the text of the error. A scan keeps the
+    /// formerly led shards that it began with, however long it takes.
+    fn continue_scan(&self, word: &[u8]) -> Result<(Cursor, ShardId), &'static str> {
+        let (own, (former, recent)) = (self.shards_in(Scope::Keys), self.topology.formerly_led(self.now_ms));
+        let parse = |count: usize| {
+            let shards = Vec::from_iter(BTreeSet::from_iter(own.iter().chain(&former[..count]).copied()));
+            Cursor::parse(word, &shards, self.topology.layout.version).map(|it| (it, shards[it.index]))
+        };
+        (recent + 1..=former.len()).fold(parse(recent), |parsed, count| parsed.or_else(|_| parse(count)))
+    }
+
     pub(super) fn plan_scan(&mut self, args: &[&[u8]], request: Bytes) {
-        let shards = self.shards_in(Scope::Keys);
-        let cursor = match Cursor::parse(args[1], &shards, self.topology.layout.version) {
-            Ok(cursor) => cursor,
+        let (cursor, shard) = match self.continue_scan(args[1]) {
+            Ok(found) => found,
             Err(text) => return self.reply(error(text)),
         };
         let position = Decimal::new(cursor.position as i64);
         let mut words: Vec<&[u8]> = args.to_vec();
         words[1] = &position[..];
         self.add_job(Finish::Merge(Merge::Scan(cursor)));
-        self.add_guarded_part(shards[cursor.index], frames::request(&words), request);
+        self.add_guarded_part(shard, frames::request(&words), request);
     }
 
     /// Makes one request for each slot of a request's keys, if its command allows that.

@@ -26,6 +26,34 @@ fn a_failed_shard_costs_only_its_own_requests() {
     assert_eq!(Vec::from_iter(world.closed), [3]);
 }
 
+/// A client scans the masters of a map that it has fetched before the change.
+#[test]
+fn a_node_still_scans_a_shard_that_it_has_just_ceased_to_lead() {
+    let mut world = World::new(false);
+    world.set_leader(1, Some(1));
+    world.check(1, "SET b 1; SET c 1", "OK; OK");
+    let scan = |world: &mut World| {
+        let (mut cursor, mut keys) = (0, String::new());
+        for _ in 0..10 {
+            let reply = world.ask(1, &format!("SCAN {cursor}")).replace(['[', ']'], "");
+            let mut words = reply.split_whitespace();
+            cursor = words.next().and_then(|it| it.parse::<u64>().ok()).expect(&reply);
+            keys.extend(words);
+            if cursor == 0 {
+                break;
+            }
+        }
+        keys
+    };
+    assert_eq!(scan(&mut world), "bc");
+    world.set_leader(1, None);
+    world.set_leader(1, Some(2));
+    // The minute ends during this scan.
+    world.now_ms += 59_999;
+    assert_eq!(scan(&mut world), "bc");
+    assert_eq!(scan(&mut world), "b");
+}
+
 #[test]
 fn clients_log_in_without_the_first_shard() {
     let mut world = World::new(true);

@@ -54,6 +54,7 @@ pub struct World {
     pub now_ms: u64,
     replicas: Vec<Replica>,
     version: u64,
+    topology: Arc<Topology>,
 }
 
 impl World {
@@ -93,6 +94,7 @@ impl World {
             now_ms: 0,
             replicas: (0..3).map(replica).collect(),
             version: 1,
+            topology,
         };
         world.configure("requirepass", "");
         (0..3).for_each(|shard| world.assign(shard));
@@ -181,8 +183,8 @@ impl World {
     }
 
     pub fn announce(&mut self) {
-        let topology = Arc::new(Topology::new(self.layout.clone(), None, self.now_ms));
-        self.routers.iter_mut().for_each(|router| router.set_topology(Arc::clone(&topology)));
+        self.topology = Arc::new(Topology::new(self.layout.clone(), Some(&self.topology), self.now_ms));
+        self.routers.iter_mut().for_each(|router| router.set_topology(Arc::clone(&self.topology)));
     }
 
     pub fn set_leader(&mut self, shard: usize, leader: Option<u64>) {
