@@ -121,6 +121,9 @@ pub const ADDED_VOLUMES: u32 = 7;
 /// Blocks can be erasure-coded.
 pub const ERASURE_CODING: u32 = 7;
 
+/// A large index is in the state file, and snapshots carry its pages or only the missed records.
+pub const PAGED_INDEXES: u32 = 7;
+
 /// Shards are added as the cluster grows, and a topic records how many it uses.
 pub const ADDED_SHARDS: u32 = 7;
 

@@ -14,10 +14,9 @@
 //! use quorate_kv::{Command, KeyRange, MemoryStorage, Put, Range, State};
 //!
 //! let mut state = State::restore(MemoryStorage::default());
-//! let put = |value: &str| Command::Put(Put { key: "x".into(), value: value.to_owned().into(), ..Put::default() });
-//! // The index of the command's entry in the log, and the ballot under which that was accepted.
-//! let first = state.apply(1, (1, 1), &put("1")).revision;
-//! state.apply(2, (1, 1), &put("2"));
+//! let put = |value: &str| Command::Put(Put { key: "x".into(), value: value.to_owned().into(),
+//! ..Put::default() }); // The index of the command's entry in the log, and the ballot under which that was
+//! accepted. let first = state.apply(1, (1, 1), &put("1")).revision; state.apply(2, (1, 1), &put("2"));
 //!
 //! let range = KeyRange { key: "x".into(), ..KeyRange::default() };
 //! let now = state.range(&Range { range: range.clone(), ..Range::default() })?;
@@ -39,6 +38,7 @@ mod command;
 mod crc;
 mod error;
 mod event_log;
+mod index;
 mod layout;
 mod load;
 mod maintenance;
@@ -82,8 +82,11 @@ pub use quorate_directory::{
 };
 pub use quorate_directory::{Code, CodedVolume, Erasure, ErasureChange, Misfit};
 pub use record::{Event, KeyValue, LeaseId, Record, Revision};
-pub use state::{HashKv, HashingKv, History, LeaseView, MAX_TTL, State, clamp_ttl, txn_is_read_only};
-pub use storage::{Meta, Size, Storage, VisitHead};
+pub use state::{
+    HashKv, HashingKv, History, LeaseView, MAX_TTL, Position, PreparedIndex, State, clamp_ttl,
+    txn_is_read_only,
+};
+pub use storage::{Meta, PageStore, PageVersion, Size, Storage, StoredPage, VisitHead};
 pub use validate::{
     validate, validate_delete_range, validate_member_change, validate_put, validate_range, validate_txn,
 };

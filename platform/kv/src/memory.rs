@@ -5,13 +5,19 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
 use crate::record::{LeaseId, Record, Revision};
-use crate::storage::{Meta, Size, Storage};
+use crate::storage::{Meta, PageStore, PageVersion, Size, Storage, StoredPage};
+
+/// Pages are this small so that a few keys make them split and merge.
+const PAGE_BYTES: usize = 120;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemoryStorage {
     records: BTreeMap<Revision, Record>,
     leases: BTreeMap<LeaseId, i64>,
+    pages: BTreeMap<u64, StoredPage>,
     meta: Meta,
     bytes: u64,
 }
@@ -91,5 +97,38 @@ impl Storage for MemoryStorage {
 
     fn size(&self) -> Size {
         Size { total: self.bytes, in_use: self.bytes }
+    }
+
+    fn pages(&self) -> Option<&dyn PageStore> {
+        Some(self)
+    }
+
+    fn pages_mut(&mut self) -> Option<&mut dyn PageStore> {
+        Some(self)
+    }
+}
+
+impl PageStore for MemoryStorage {
+    fn page_bytes(&self) -> usize {
+        PAGE_BYTES
+    }
+
+    fn page(&self, page: PageVersion) -> Bytes {
+        let stored = self.pages.get(&page.id).filter(|stored| stored.version == page.version);
+        stored.unwrap_or_else(|| panic!("the storage lacks {page:?}")).content.clone()
+    }
+
+    fn put_page(&mut self, id: u64, page: StoredPage) {
+        self.pages.insert(id, page);
+    }
+
+    fn remove_page(&mut self, id: u64) {
+        self.pages.remove(&id);
+    }
+
+    fn scan_summaries(&self, visit: &mut dyn FnMut(PageVersion, Bytes)) {
+        for (id, page) in &self.pages {
+            visit(PageVersion { id: *id, version: page.version }, page.summary.clone());
+        }
     }
 }

@@ -30,7 +30,14 @@ impl<'a> From<&'a KeyRange> for Span<'a> {
     }
 }
 
-impl Span<'_> {
+impl<'a> Span<'a> {
+    pub const ALL: Self = Span { start: &[], end: End::Open };
+
+    /// Returns the key before which the range ends; `None` if it is open, or a single key.
+    pub fn before(&self) -> Option<&'a [u8]> {
+        if let End::Before(end) = self.end { Some(end) } else { None }
+    }
+
     pub fn contains(&self, key: &[u8]) -> bool {
         match self.end {
             End::Single => key == self.start,

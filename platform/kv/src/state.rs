@@ -34,31 +34,34 @@ use bytes::Bytes;
 
 use crate::auth::{Auth, AuthChange, Principal};
 use crate::command::{Command, MemberChange};
+use crate::index::{Index, MemoryIndex};
 use crate::maintenance::Maintenance;
 use crate::members::{Member, Members};
 use crate::outcome::{Applied, Outcome};
 use crate::record::{LeaseId, Record, Revision};
 use crate::storage::{Meta, Storage};
-use crate::tree::CountedTree;
-use crate::versions::Versions;
 use crate::{Error, KeyValue};
 use quorate_directory::{Directory, DirectoryChange, levels};
 
 mod access;
 mod applications;
+mod catch_up;
 mod check;
 mod compact;
 mod digest;
 mod footprint;
 mod lease;
 mod load;
+mod paging;
 mod past;
 mod read;
 mod txn;
 mod write;
 
+pub use catch_up::Position;
 pub use digest::{HashKv, HashingKv};
 pub use lease::{LeaseView, MAX_TTL, clamp_ttl};
+pub use paging::PreparedIndex;
 pub use past::History;
 pub(crate) use past::RevisionRange;
 pub use txn::txn_is_read_only;
@@ -71,44 +74,47 @@ use write::Change;
 #[derive(Clone, Debug)]
 pub struct State<S> {
     storage: S,
-    index: CountedTree<Versions>,
+    index: Index,
     leases: BTreeMap<LeaseId, Lease>,
     meta: Meta,
     /// True if the log entry being applied may have changed fields of `meta` that [`Storage::set_applied`]
     /// does not store.
     is_meta_changed: bool,
     compaction: Option<Compaction>,
+    /// No compaction has removed a record with a higher main revision than this.
+    removed_through: i64,
     loading: Option<Box<Loading>>,
 }
 
 impl<S: Storage> State<S> {
     /// Restores the state from a storage. An empty storage yields a new state at revision 1.
     ///
-    /// Reads every record once. [`State::compact_step`] continues an unfinished compaction.
+    /// Reads every record once, unless the index is paged. [`State::compact_step`] continues an unfinished
+    /// compaction.
     pub fn restore(storage: S) -> Self {
         let meta = storage.meta();
-        let mut index = CountedTree::<Versions>::new();
         let mut loading: Option<Box<Loading>> = None;
-        if meta.revision == EMPTY {
+        let index = if meta.revision == EMPTY {
             storage.scan(Revision::default(), &mut |revision, record| {
                 loading.get_or_insert_default().add(revision, &record);
                 true
             });
+            Index::Memory(MemoryIndex::new())
         } else {
-            storage.scan_heads(&mut |revision, key, put| {
-                assert!(
-                    revision.main <= meta.revision,
-                    "the storage holds {revision:?}, beyond its own metadata"
-                );
-                index.upsert(key, |versions| match put {
-                    Some((create, version, lease)) => versions.put(revision, create, version, lease),
-                    None => versions.delete(revision),
-                });
-            });
-        }
-        let leases = lease::rebuild(storage.leases(), &index);
-        let compaction = Compaction::pending(&meta);
-        State { storage, index, leases, meta, is_meta_changed: false, compaction, loading }
+            Index::open_paged(&storage).unwrap_or_else(|| Index::Memory(rebuild_index(&storage, &meta)))
+        };
+        let mut state = State {
+            index,
+            leases: BTreeMap::new(),
+            is_meta_changed: false,
+            compaction: Compaction::pending(&meta),
+            removed_through: meta.compact_revision,
+            loading,
+            meta,
+            storage,
+        };
+        state.rebuild_leases(state.storage.leases());
+        state
     }
 
     /// Creates the initial state of a cluster in an empty storage, with the metadata of [`Meta::founding`].
@@ -389,11 +395,23 @@ impl<S: Storage> State<S> {
     }
 
     pub fn key_count(&self) -> u64 {
-        u64::from(self.index.weight().live)
+        u64::from(self.index.live_keys())
     }
 
     /// Returns the number of keys in the index, including deleted ones that a compaction has yet to remove.
     pub fn index_len(&self) -> usize {
         self.index.len()
     }
+}
+
+fn rebuild_index(storage: &impl Storage, meta: &Meta) -> MemoryIndex {
+    let mut index = MemoryIndex::new();
+    storage.scan_heads(&mut |revision, key, put| {
+        assert!(revision.main <= meta.revision, "the storage holds {revision:?}, beyond its own metadata");
+        index.upsert(key, |versions| match put {
+            Some((create, version, lease)) => versions.put(revision, create, version, lease),
+            None => versions.delete(revision),
+        });
+    });
+    index
 }

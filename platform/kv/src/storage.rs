@@ -3,11 +3,11 @@
 //! Records are immutable and identified by their revision, so this interface is small. Records are inserted
 //! in ascending order, read by revision, and scanned in order. They are removed only by compaction, or when a
 //! partly loaded snapshot is discarded. The index from keys to revisions belongs to the state machine, which
-//! keeps it in memory and rebuilds it from a scan.
+//! keeps it in memory and rebuilds it from a scan, or keeps it in the storage's [pages](PageStore).
 //!
 //! The state machine is the only writer. An implementation makes everything durable *together*, in an atomic
-//! checkpoint at a time of its own choice. A checkpoint has the records, leases and [`Meta`] as they stood
-//! after one applied command. After a restart, later commands are replayed from the log.
+//! checkpoint at a time of its own choice. A checkpoint has the records, leases, pages and [`Meta`] as they
+//! stood after one applied command. After a restart, later commands are replayed from the log.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -168,6 +168,49 @@ pub trait Storage {
     }
 
     fn size(&self) -> Size;
+
+    /// Returns the place for the pages of an index, if this storage has one.
+    fn pages(&self) -> Option<&dyn PageStore> {
+        None
+    }
+
+    fn pages_mut(&mut self) -> Option<&mut dyn PageStore> {
+        None
+    }
+}
+
+/// Names one content of a page of the index. Each change gives a page another version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PageVersion {
+    pub id: u64,
+    pub version: u64,
+}
+
+/// A page of the index. A storage interprets neither its summary nor its content.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredPage {
+    pub version: u64,
+    /// The part that is read at each start.
+    pub summary: Bytes,
+    pub content: Bytes,
+}
+
+/// The part of a [`Storage`] that keeps the pages of an index.
+pub trait PageStore {
+    /// Returns the size at which a page is split.
+    fn page_bytes(&self) -> usize;
+
+    /// Returns the content of a page. If the page is missing, is damaged or has another version, the process
+    /// must stop: any other answer could make a key seem absent.
+    fn page(&self, page: PageVersion) -> Bytes;
+
+    fn put_page(&mut self, id: u64, page: StoredPage);
+
+    fn remove_page(&mut self, id: u64);
+
+    /// Visits the summaries of all pages, in any order. If one is missing or damaged, the process
+    /// must stop.
+    fn scan_summaries(&self, visit: &mut dyn FnMut(PageVersion, Bytes));
 }
 
 /// The size of a [`Storage`] in bytes.

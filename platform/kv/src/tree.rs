@@ -72,17 +72,13 @@ impl Weight {
 /// A value that reports whether its key counts as live and whether it counts as stale (see `Weight`).
 pub trait Weigh {
     fn weight(&self) -> Weight;
-
-    /// Returns true if the key existed at main revision `main`.
-    fn was_live(&self, main: i64) -> bool;
 }
 
 /// Selects the entries to visit. Subtrees without such entries are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Only {
     Any,
-    Live,
-    /// The entries that may have been live at this main revision.
+    /// The entries that may have been live at this main revision. At the newest, exactly the live ones.
     MaybeLiveAt(i64),
     Stale,
 }
@@ -92,7 +88,6 @@ impl Only {
     pub fn admits(self, weight: Weight) -> bool {
         match self {
             Only::Any => true,
-            Only::Live => weight.live > 0,
             Only::MaybeLiveAt(main) => weight.live > 0 || weight.settled > main,
             Only::Stale => weight.stale > 0,
         }
@@ -246,9 +241,15 @@ impl<V: Weigh> CountedTree<V> {
 
     /// Returns the number of keys in `from..before` that were live at main revision `main`. It visits only
     /// the leaves at the two ends of the range, and the leaves in which a key was created or deleted after
-    /// `main`.
-    pub fn count(&self, from: &[u8], before: Option<&[u8]>, main: i64) -> usize {
-        self.root.count(Some(from), before, main)
+    /// `main`. There, `live` tells the number for each entry.
+    pub fn count_by(
+        &self,
+        from: &[u8],
+        before: Option<&[u8]>,
+        main: i64,
+        live: &impl Fn(&V) -> usize,
+    ) -> usize {
+        self.root.count(Some(from), before, main, live)
     }
 
     /// Visits entries with keys from `from` on, ascending.
@@ -357,18 +358,24 @@ impl<V: Weigh> Node<V> {
         }
     }
 
-    fn count(&self, from: Option<&[u8]>, before: Option<&[u8]>, main: i64) -> usize {
+    fn count(
+        &self,
+        from: Option<&[u8]>,
+        before: Option<&[u8]>,
+        main: i64,
+        live: &impl Fn(&V) -> usize,
+    ) -> usize {
         let end = before.map_or(self.keys.len(), |key| self.keys.below(key));
         match &self.body {
             Body::Leaf(values) => {
                 let first = from.map_or(0, |key| self.keys.below(key));
-                (first..end).filter(|at| values[*at].was_live(main)).count()
+                (first..end).map(|at| live(&values[at])).sum()
             }
             Body::Inner(Children { nodes, weights }) => {
                 let first = from.map_or(0, |key| self.keys.up_to(key));
                 let count = |at: usize| match (from.filter(|_| at == first), before.filter(|_| at == end)) {
                     (None, None) if weights[at].settled <= main => weights[at].live as usize,
-                    (from, before) => nodes[at].count(from, before, main),
+                    (from, before) => nodes[at].count(from, before, main, live),
                 };
                 (first..=end).map(count).sum()
             }

@@ -15,6 +15,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem;
 
+use crate::index::Found;
 use crate::record::{LeaseId, Record, Revision};
 use crate::tree::{Weigh, Weight};
 
@@ -32,7 +33,7 @@ pub struct Version {
 }
 
 impl Version {
-    fn new(revision: Revision, tombstone: bool) -> Self {
+    pub fn new(revision: Revision, tombstone: bool) -> Self {
         let sub = u32::try_from(revision.sub).expect("a transaction's changes fit in 32 bits");
         Version { signed_main: if tombstone { -revision.main } else { revision.main }, sub }
     }
@@ -78,6 +79,14 @@ pub struct Head {
     pub lease: LeaseId,
 }
 
+impl Head {
+    /// Returns the fields of a record, or `None` if it is a deletion.
+    pub fn of(revision: Revision, record: &Record) -> Option<Head> {
+        let Record::Put(kv) = record else { return None };
+        Some(Head { revision, create: kv.create_revision, version: kv.version, lease: kv.lease })
+    }
+}
+
 impl Versions {
     /// Returns the newest record, if the key is live.
     #[inline]
@@ -100,6 +109,17 @@ impl Versions {
         let older = self.older();
         let after = older.partition_point(|version| version.main() <= main);
         after.checked_sub(1).map(|at| older[at])
+    }
+
+    /// Like [`Versions::at`], with the fields of the record if it is the newest.
+    #[inline]
+    pub fn find(&self, main: i64) -> Option<Found> {
+        self.at(main).map(|version| Found { version, head: self.head().filter(|_| version == self.last) })
+    }
+
+    /// Returns true if the key existed at main revision `main`.
+    pub fn was_live(&self, main: i64) -> bool {
+        self.at(main).is_some_and(|version| !version.is_tombstone())
     }
 
     /// Returns the versions from main revision `from` on, ascending.
@@ -189,10 +209,6 @@ impl Weigh for Versions {
         let stale = self.older_len > 0 || self.last.is_tombstone();
         let settled = if self.is_live() { self.create } else { self.last.main() };
         Weight { live: u32::from(self.is_live()), stale: u32::from(stale), settled }
-    }
-
-    fn was_live(&self, main: i64) -> bool {
-        self.at(main).is_some_and(|version| !version.is_tombstone())
     }
 }
 

@@ -27,6 +27,7 @@ mod fitness;
 pub mod handles;
 pub mod leadership;
 mod links;
+mod paging;
 pub mod proposals;
 mod questions;
 mod reads;
@@ -62,6 +63,7 @@ pub use error::RequestError;
 use fitness::Fitness;
 use handles::{AnyMachine, AnyOrderer};
 use leadership::Leadership;
+use paging::CatchingUp;
 use unsaved_log::UnsavedLog;
 use waiters::Waiters;
 
@@ -122,6 +124,9 @@ pub struct Replica {
     /// Held while the state's files are replaced or a checkpoint is written.
     pub files_lock: Mutex<()>,
     pub index: IndexMemory,
+    /// True once the index is in the state file, so that applying an entry may wait for the disk.
+    is_index_paged: AtomicBool,
+    catching_up: Mutex<CatchingUp>,
     pub unsaved: Unsaved,
     pub unsaved_log: UnsavedLog,
     /// The processor time of ordering, applying and checkpoints, and what the kind's host adds.
@@ -163,6 +168,8 @@ impl Replica {
             files,
             files_lock: Mutex::new(()),
             index: IndexMemory::new(&node.accounts.indexes),
+            is_index_paged: false.into(),
+            catching_up: Mutex::default(),
             unsaved: Unsaved::new(&node.accounts.unsaved),
             unsaved_log: UnsavedLog::default(),
             meter: Arc::default(),

@@ -20,15 +20,18 @@ use std::cell::Cell;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use quorate_kv::{Meta, Record, Revision};
+use quorate_kv::{Meta, Record, Revision, StoredPage};
 use redb::{Durability, Table, WriteTransaction};
 
 use crate::database::{self, Db};
 use crate::error::StorageError;
 use crate::layer::Layer;
 use crate::layout;
+use crate::paced::lock;
+use crate::pages::{PAGE_BYTES, PageWriter};
 use crate::state_file::{ReleaseGuard, Saved, StateFile};
-use crate::tally::{Kind, Tally};
+use crate::tally::{Kind, Tallies, Tally};
+use crate::verification::{Progress, guard_write};
 
 /// The approximate number of bytes that the removal of a record makes redb write.
 const REMOVAL_BYTES: u64 = 256;
@@ -42,9 +45,10 @@ pub struct Checkpoint {
     pub(crate) file: Arc<StateFile>,
     pub(crate) meta: Meta,
     pub(crate) layer: Arc<Layer>,
-    /// The tally of the file before this checkpoint: the number of records and leases, and the sum of their
-    /// checksums.
-    pub(crate) tally: Tally,
+    /// The tallies of the file before this checkpoint.
+    pub(crate) tallies: Tallies,
+    /// True if the state has only a part of an incremental image, and so must not become durable.
+    pub(crate) is_partial: bool,
 }
 
 /// A committed checkpoint.
@@ -79,7 +83,7 @@ impl Checkpoint {
         self.commit_with_progress(durable, &|_| {})
     }
 
-    /// Like [`commit`](Self::commit). Tells `report` repeatedly which part of the records is done, up to 1.
+    /// Like [`commit`](Self::commit). Tells `report` repeatedly which part of the changes is done, up to 1.
     ///
     /// # Errors
     /// Fails if `commit` fails.
@@ -88,29 +92,53 @@ impl Checkpoint {
         durable: bool,
         report: &dyn Fn(f64),
     ) -> Result<Committed, StorageError> {
+        if durable && self.is_partial {
+            return Err(StorageError::partial("write to", &self.file.path));
+        }
         let db = self.file.db()?;
-        let is_copied = db.atomically(|| self.write(&db, durable, report))?;
+        db.set_partial(self.is_partial || db.is_partial());
+        let mut verification = lock(&self.file.verification);
+        let mut write = || db.atomically(|| self.write(&db, durable, verification.as_mut(), report));
+        let written = if self.tallies.has_pages() { guard_write(&self.file, write) } else { write() };
+        // After a failure, the verification has seen removals that the file lacks.
+        let is_copied = written.inspect_err(|_| *verification = None)?;
+        drop(verification);
+        db.set_partial(self.is_partial);
+        if !self.tallies.has_pages() && !self.layer.pages.is_empty() {
+            self.file.allow_later_verification();
+        }
         Ok(Committed { saved: Saved::of(&db, is_copied)?, layer: self.layer, meta: self.meta, durable })
     }
 
     /// Writes the checkpoint's slices. Returns true if the new state is durable and small enough to be copied
     /// into memory, so that redb need not stay open.
-    fn write(&self, db: &Db, durable: bool, report: &dyn Fn(f64)) -> Result<bool, redb::Error> {
-        db.file.adapt(self.layer.bytes);
+    fn write(
+        &self,
+        db: &Db,
+        durable: bool,
+        mut verification: Option<&mut Progress>,
+        report: &dyn Fn(f64),
+    ) -> Result<bool, redb::Error> {
+        db.file.adapt(self.layer.all_bytes());
         // Keep a slice far smaller than redb's cache: its pages may be half empty, and redb evicts pages only
         // roughly in order.
         let slice_bytes = (self.file.options.cache_bytes as u64 / 16).max(128 << 10);
-        let mut tally = self.tally;
-        let records = self.layer.removed.len() + self.layer.range(layout::FIRST).count();
+        let mut tallies = self.tallies;
+        let changes =
+            self.layer.removed.len() + self.layer.range(layout::FIRST).count() + self.layer.pages.len();
         let done = Cell::new(0_usize);
         let mut removed = self.layer.removed.iter().copied().inspect(|_| done.set(done.get() + 1));
         let mut added = self.layer.range(layout::FIRST).inspect(|_| done.set(done.get() + 1));
+        let mut pages = self.layer.pages.iter().inspect(|_| done.set(done.get() + 1));
+        let mut on_removal = |key, value: &[u8]| verification.iter_mut().for_each(|it| it.forget(key, value));
         let mut txn = db.engine.begin_write()?;
-        while write_slice(&txn, slice_bytes, &mut removed, &mut added, &mut tally)? {
+        while write_slice(&txn, slice_bytes, &mut removed, &mut added, (&mut tallies.data, &mut on_removal))?
+            || write_pages(&txn, slice_bytes, &mut pages, &mut tallies.pages)?
+        {
             txn.set_durability(Durability::None)?;
             txn.commit()?;
             db.file.flush()?;
-            report(done.get() as f64 / records as f64);
+            report(done.get() as f64 / changes as f64);
             txn = db.engine.begin_write()?;
         }
         report(1.0);
@@ -119,10 +147,11 @@ impl Checkpoint {
         // one interrupted by a crash and roll back to the previous one, although the log may no longer have
         // the entries in between.
         txn.set_two_phase_commit(durable);
-        self.write_leases(&txn, &mut tally)?;
-        database::put_metadata(&txn, &self.meta, &tally)?;
-        let is_copied = durable && self.file.options.is_small(&tally);
-        txn.set_quick_repair(is_copied);
+        self.write_leases(&txn, &mut tallies.data)?;
+        database::put_metadata(&txn, &self.meta, &tallies)?;
+        let is_copied = durable && self.file.options.is_small(&tallies);
+        // Without a saved state of its allocator, redb reads the whole file after a crash.
+        txn.set_quick_repair(is_copied || durable && tallies.has_pages());
         txn.commit()?;
         Ok(is_copied)
     }
@@ -151,19 +180,40 @@ impl Checkpoint {
     }
 }
 
-/// Writes about `slice_bytes` of changes. Returns true if more may be left.
+/// Receives the key and the stored value of a record that is removed.
+type OnRemoval<'a> = dyn FnMut(u128, &[u8]) + 'a;
+
+/// Writes about `slice_bytes` of pages. Returns true if more are left.
+fn write_pages<'a>(
+    txn: &WriteTransaction,
+    slice_bytes: u64,
+    pages: &mut impl ExactSizeIterator<Item = (&'a u64, &'a Option<StoredPage>)>,
+    tally: &mut Tally,
+) -> Result<bool, redb::Error> {
+    if pages.len() > 0 {
+        let mut writer = PageWriter::open(txn, tally)?;
+        let mut slice = pages.by_ref().take(slice_bytes as usize / PAGE_BYTES);
+        slice.try_for_each(|(id, page)| writer.write(*id, page.as_ref()))?;
+    }
+    Ok(pages.len() > 0)
+}
+
+/// Writes about `slice_bytes` of records. Returns true if more may be left.
 fn write_slice<'a>(
     txn: &WriteTransaction,
     slice_bytes: u64,
     removed: impl Iterator<Item = Revision>,
     added: impl Iterator<Item = (Revision, &'a Record)>,
-    tally: &mut Tally,
+    (tally, on_removal): (&mut Tally, &mut OnRemoval<'_>),
 ) -> Result<bool, redb::Error> {
     let mut table = txn.open_table(database::RECORDS)?;
     // Removals come first: after an unfinished load of a snapshot was discarded, new records reuse the
     // revisions of the discarded records.
     let removed = Vec::from_iter(removed.take(slice_bytes.div_ceil(REMOVAL_BYTES) as usize));
-    remove(&mut table, &removed, tally)?;
+    remove(&mut table, &removed, &mut |key, value| {
+        tally.remove(Kind::Record, key, layout::seal_of(value), layout::stored_bytes(value));
+        on_removal(key, value);
+    })?;
     let mut written = removed.len() as u64 * REMOVAL_BYTES;
     if written >= slice_bytes {
         return Ok(true);
@@ -190,10 +240,8 @@ fn write_slice<'a>(
 fn remove(
     table: &mut Table<u128, &[u8]>,
     revisions: &[Revision],
-    tally: &mut Tally,
+    subtract: &mut OnRemoval<'_>,
 ) -> Result<(), redb::Error> {
-    let mut subtract =
-        |key, value: &[u8]| tally.remove(Kind::Record, key, layout::seal_of(value), 16 + value.len() as u64);
     for run in revisions.chunk_by(|one, next| one.main.abs_diff(next.main) <= MAX_SCANNED_GAP) {
         let first = layout::key(run[0]);
         if let [_, .., last] = run {

@@ -6,14 +6,15 @@
 //! | `records` | revision → sealed record, see [`layout`](crate::layout) |
 //! | `leases` | id → sealed granted seconds |
 //! | `facts` | `format`, `meta`, [`tally`](crate::tally) → sealed bytes |
+//! | `summaries`, `pages` | the [pages](crate::pages) of the index, if it is paged |
 //!
 //! redb is a copy-on-write B-tree: a write transaction commits atomically, and a reader keeps the version it
 //! started with until it is dropped. Reading through a handle never waits for a lock of a write transaction.
 //! redb verifies its page checksums when a file is opened, not when a page is read, so everything stored has
 //! a checksum of its own, and the *tally* (counts and a sum over everything stored) shows whether anything is
-//! missing. redb is designed not to panic on a damaged file, and no such panic is known. Nevertheless, a
-//! panic during the opening of a file is caught and reported as damage. So a panic hook must not end the
-//! process if [`is_panic_expected`] returns true.
+//! missing. redb can panic on a damaged file that it has not verified. So a panic is caught and reported
+//! as damage while a file is opened, and while a file with a paged index is used. So a panic hook must not
+//! end the process if [`is_panic_expected`] returns true.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -21,6 +22,7 @@ use std::io;
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -34,7 +36,9 @@ use redb::{
 use crate::error::StorageError;
 use crate::layout;
 use crate::paced::{Access, Disk, PacedFile, lock};
-use crate::tally::{Kind, Tally};
+use crate::pages::PageTables;
+use crate::tally::{Kind, Tallies, Tally};
+use crate::verification::Progress;
 
 pub(crate) const RECORDS: TableDefinition<u128, &[u8]> = TableDefinition::new("records");
 pub(crate) const LEASES: TableDefinition<LeaseId, &[u8]> = TableDefinition::new("leases");
@@ -52,7 +56,8 @@ pub struct Options {
     /// It is meant for the inner pages of the tree, because the operating system caches the file too.
     pub cache_bytes: usize,
     /// If true, opening the file verifies the checksums of all pages and records, and that no record is
-    /// missing. This costs two more passes over the file, but reports damage at once, not at a later read.
+    /// missing. This costs two more passes over the file, but reports damage at once, not at a later read. A
+    /// file with a paged index is normally [verified later](crate::Verifier).
     pub verify: bool,
     /// Called when a record that must exist cannot be read. The state machine cannot continue, so this must
     /// end the process (a test may panic).
@@ -67,14 +72,16 @@ impl Default for Options {
 
 impl Options {
     /// Returns true if a state is small enough to be kept entirely in memory. The default limit is 32 KiB.
-    pub(crate) fn is_small(&self, tally: &Tally) -> bool {
-        tally.in_use <= self.cache_bytes as u64 / 128
+    pub(crate) fn is_small(&self, tallies: &Tallies) -> bool {
+        !tallies.has_pages() && tallies.data.in_use <= self.cache_bytes as u64 / 128
     }
 }
 
 pub(crate) struct Db {
     /// While [`Db::atomically`] runs, the state from before it began. New readers get this state.
     pinned: Mutex<Option<Arc<Reading>>>,
+    /// This comes before `engine`, so that it is dropped first.
+    partial: PartialGuard,
     pub(crate) engine: Database,
     pub(crate) path: PathBuf,
     pub(crate) file: PacedFile,
@@ -86,6 +93,21 @@ struct FenceGuard<'a>(&'a PacedFile);
 impl Drop for FenceGuard<'_> {
     fn drop(&mut self) {
         self.0.fence();
+    }
+}
+
+/// Fences the file when dropped, if the last commit has only a part of an incremental image. Otherwise redb
+/// would make that commit durable when it closes.
+struct PartialGuard {
+    file: PacedFile,
+    is_partial: AtomicBool,
+}
+
+impl Drop for PartialGuard {
+    fn drop(&mut self) {
+        if *self.is_partial.get_mut() {
+            self.file.fence();
+        }
     }
 }
 
@@ -110,7 +132,17 @@ impl Db {
             .set_check_integrity_on_open(options.verify)
             .create_with_backend(file.clone())
             .map_err(|error| StorageError::engine("open", path, error))?;
-        Ok(Db { pinned: Mutex::default(), engine, path: path.to_owned(), file })
+        let partial = PartialGuard { file: file.clone(), is_partial: false.into() };
+        Ok(Db { pinned: Mutex::default(), partial, engine, path: path.to_owned(), file })
+    }
+
+    /// Sets whether the file may have a state that is ahead of its applied index.
+    pub(crate) fn set_partial(&self, is_partial: bool) {
+        self.partial.is_partial.store(is_partial, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_partial(&self) -> bool {
+        self.partial.is_partial.load(Ordering::SeqCst)
     }
 
     /// Runs several transactions as if they were one; only the last may be durable. No reader sees an
@@ -154,7 +186,7 @@ impl Db {
             txn.open_table(RECORDS)?;
             txn.open_table(LEASES)?;
             put_item(&txn, FORMAT, &layout::FORMAT.to_le_bytes())?;
-            put_metadata(&txn, &Meta::default(), &Tally::default())?;
+            put_metadata(&txn, &Meta::default(), &Tallies::default())?;
             Ok(txn.commit()?)
         };
         write().map_err(|error| StorageError::engine("write", &self.path, error))
@@ -164,7 +196,7 @@ impl Db {
         let bytes = self.item(FORMAT, "format")?;
         let found = bytes.get(..).and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes);
         match found {
-            Some(layout::FORMAT) => Ok(()),
+            Some(layout::FORMAT | layout::PAGED_FORMAT) => Ok(()),
             Some(found) => {
                 Err(StorageError::Format { path: self.path.clone(), found, expected: layout::FORMAT })
             }
@@ -211,11 +243,13 @@ impl Db {
         let (records, leases, metadata) = open().map_err(|error| self.failed("read", error))?;
         let meta = layout::decode_meta(self.unseal_item(&metadata, META, "applied index")?)
             .map_err(|error| StorageError::damaged(&self.path, error))?;
-        let tally = Tally::decode(self.unseal_item(&metadata, TALLY, "tally")?)
+        let tallies = Tallies::decode(self.unseal_item(&metadata, TALLY, "tally")?)
             .map_err(|error| StorageError::damaged(&self.path, error))?;
+        let pages = tallies.has_pages().then(|| PageTables::open(&txn, tallies.pages));
+        let pages = pages.transpose().map_err(|error| self.failed("read", error))?;
         // If the backend is not a file, `path` does not exist. The bytes in use then stand in for the length.
-        let total = fs::metadata(&self.path).map_or(tally.in_use, |metadata| metadata.len());
-        Ok(Arc::new(Reading { records, leases, meta, tally, total }))
+        let total = fs::metadata(&self.path).map_or(tallies.data.in_use, |metadata| metadata.len());
+        Ok(Arc::new(Reading { records, leases, pages, meta, tallies, total }))
     }
 }
 
@@ -249,8 +283,7 @@ pub(crate) fn guarded<T>(
     work: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
     let was_guarded = IS_GUARDED.replace(true);
-    // `AssertUnwindSafe` is justified: a panic drops the database that `work` is opening, so nothing sees it
-    // in an inconsistent state.
+    // `AssertUnwindSafe` is justified: after the error, the database is dropped or the process ends.
     let result = catch_unwind(AssertUnwindSafe(work));
     IS_GUARDED.set(was_guarded);
     result.unwrap_or_else(|panic| {
@@ -268,23 +301,40 @@ fn put_item(txn: &WriteTransaction, name: u128, body: &[u8]) -> Result<(), redb:
 }
 
 /// Writes the metadata of a checkpoint.
-pub(crate) fn put_metadata(txn: &WriteTransaction, meta: &Meta, tally: &Tally) -> Result<(), redb::Error> {
+pub(crate) fn put_metadata(
+    txn: &WriteTransaction,
+    meta: &Meta,
+    tallies: &Tallies,
+) -> Result<(), redb::Error> {
+    if tallies.has_pages() {
+        put_item(txn, FORMAT, &layout::PAGED_FORMAT.to_le_bytes())?;
+    }
     put_item(txn, META, &layout::encode_meta(meta))?;
-    put_item(txn, TALLY, &tally.encode())
+    put_item(txn, TALLY, &tallies.encode())
 }
 
 /// The state as of one commit. Many threads may read through it concurrently.
 pub(crate) struct Reading {
     pub(crate) records: ReadOnlyTable<u128, &'static [u8]>,
     pub(crate) leases: ReadOnlyTable<LeaseId, &'static [u8]>,
+    pub(crate) pages: Option<PageTables>,
     pub(crate) meta: Meta,
-    /// The stored tally: the expected number of records and leases, and the sum of their checksums.
-    pub(crate) tally: Tally,
+    /// The stored tallies: the expected number of records, leases and pages, and the sums of their checksums.
+    pub(crate) tallies: Tallies,
     /// The length of the database file in bytes, as of the commit that is being read.
     pub(crate) total: u64,
 }
 
 impl Reading {
+    /// Runs a read, and [guards](guarded) it if the file has pages, since such a file may be unverified.
+    pub(crate) fn guarded<T>(
+        &self,
+        path: &Path,
+        read: impl FnOnce() -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        if self.pages.is_some() { guarded(path, read) } else { read() }
+    }
+
     pub(crate) fn get(&self, path: &Path, revision: Revision) -> Result<Option<Record>, StorageError> {
         let key = layout::key(revision);
         let found = self.records.get(key).map_err(|error| StorageError::engine("read", path, error))?;
@@ -342,23 +392,58 @@ impl Reading {
         Ok(all)
     }
 
-    /// Reads all records and leases, verifies their checksums, and checks that none is missing.
+    /// Reads all records, leases and pages, verifies their checksums, and checks that none is missing.
     pub(crate) fn verify(&self, path: &Path) -> Result<(), StorageError> {
+        self.verify_summaries(path)?;
+        let mut progress = Progress::default();
+        while let Some(next) = progress.step(self, path, u64::MAX)? {
+            progress = next;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn verify_summaries(&self, path: &Path) -> Result<(), StorageError> {
+        self.pages.as_ref().map_or(Ok(()), |pages| pages.all_summaries(path, |_, _| Ok(())))
+    }
+
+    /// Verifies about `bytes` of records from the key `from` on, and adds them to `found`. Returns the key
+    /// of the next record, if there is one.
+    pub(crate) fn verify_records(
+        &self,
+        path: &Path,
+        from: u128,
+        bytes: u64,
+        found: &mut Tally,
+    ) -> Result<Option<u128>, StorageError> {
         let failed = |error: redb::StorageError| StorageError::engine("read", path, error);
-        let mut found = Tally::default();
-        for item in self.records.iter().map_err(failed)? {
+        let end = found.in_use.saturating_add(bytes);
+        for item in self.records.range(from..).map_err(failed)? {
             let (key, value) = item.map_err(failed)?;
             let (key, value) = (key.value(), value.value());
-            let bad = |_| StorageError::record(path, layout::revision(key));
-            layout::unseal(key, value).map_err(bad)?;
-            found.add(Kind::Record, key, layout::seal_of(value), 16 + value.len() as u64);
+            layout::unseal(key, value).map_err(|_| StorageError::record(path, layout::revision(key)))?;
+            // A file with pages is written before redb has verified it. That can give a damaged inner node a
+            // valid checksum, and only a lookup depends on the keys in such a node.
+            if self.pages.is_some() && self.records.get(key).map_err(failed)?.is_none() {
+                return Err(StorageError::record(path, layout::revision(key)));
+            }
+            if found.in_use >= end {
+                return Ok(Some(key));
+            }
+            found.add(Kind::Record, key, layout::seal_of(value), layout::stored_bytes(value));
         }
+        Ok(None)
+    }
+
+    /// Verifies the leases, and checks that no lease or record is missing. `found` is the tally of all
+    /// records.
+    pub(crate) fn verify_complete(&self, path: &Path, mut found: Tally) -> Result<(), StorageError> {
+        let failed = |error: redb::StorageError| StorageError::engine("read", path, error);
         for item in self.leases.iter().map_err(failed)? {
             let (id, value) = item.map_err(failed)?;
             let (id, value) = (id.value(), value.value());
             layout::take_lease(id, value).map_err(|_| StorageError::lease(path, id))?;
             found.add(Kind::Lease, layout::lease_key(id), layout::seal_of(value), layout::LEASE_BYTES);
         }
-        found.compare(&self.tally).map_err(|what| StorageError::damaged(path, what))
+        found.compare(&self.tallies.data).map_err(|what| StorageError::damaged(path, what))
     }
 }

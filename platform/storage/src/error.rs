@@ -100,6 +100,15 @@ impl StorageError {
         StorageError::damaged(path, format!("lease {id:x} fails its checksum"))
     }
 
+    pub(crate) fn page(path: &Path, id: u64) -> StorageError {
+        StorageError::damaged(path, format!("page {id} of its index is missing or fails its checksum"))
+    }
+
+    /// The error for an action that needs a whole state, while an incremental image is being applied.
+    pub(crate) fn partial(action: &'static str, path: &Path) -> StorageError {
+        StorageError::io(action, path, io::Error::other("a snapshot is only partly installed"))
+    }
+
     pub(crate) fn record(path: &Path, revision: Revision) -> StorageError {
         let what = format!("the record of revision {}.{} fails its checksum", revision.main, revision.sub);
         StorageError::damaged(path, what)

@@ -13,9 +13,14 @@
 //! | 2 records | repeated: main revision (8), sub-revision (8), length (4), body |
 //! | 3 leases | repeated: id (8), granted seconds (8) |
 //! | 4 end | the number of records (8) and of leases (8), crc32c of all blocks' checksums (4) |
+//! | 5 pages | repeated: id (8), version (8), length (4), summary, length (4), content |
+//! | 6 begin of an increment | the base revision (8), the metadata |
 //!
-//! The begin block comes first, then records in ascending order, leases in ascending order, and the end
-//! block. A block holds up to [`BLOCK_BYTES`] of payload, or a single record that is larger. Sequence numbers
+//! The begin block comes first, then records in ascending order, the pages of a paged index, leases in
+//! ascending order, and the end block. An *incremental* image has only the records after its base revision,
+//! and no pages. Pages and increments need cluster level 7.
+//!
+//! A block holds up to [`BLOCK_BYTES`] of payload, or a single record that is larger. Sequence numbers
 //! and the counts at the end detect lost, duplicated and reordered blocks.
 //!
 //! [`encode`] and [`decode`] work on any [`Storage`], completely in memory: for simulated members and tests.
@@ -23,7 +28,7 @@
 //! [`ImageWriter`](crate::ImageWriter); the encoding is the same.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use quorate_kv::{LeaseId, Meta, Record, Revision, Storage};
+use quorate_kv::{LeaseId, Meta, PageVersion, Record, Revision, Storage, StoredPage};
 use quorate_protocol::codec::{Malformed, Reader};
 
 use crate::layout;
@@ -42,6 +47,8 @@ const BEGIN: u8 = 1;
 const RECORDS: u8 = 2;
 const LEASES: u8 = 3;
 const END: u8 = 4;
+const PAGES: u8 = 5;
+const BEGIN_INCREMENT: u8 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImageError {
@@ -67,9 +74,11 @@ pub enum ImageError {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Block {
-    Begin(Meta),
+    /// The metadata, and the base revision of an incremental image.
+    Begin(Meta, Option<i64>),
     /// Records with their revisions. The bodies are still encoded.
     Records(Vec<(Revision, Bytes)>),
+    Pages(Vec<(u64, StoredPage)>),
     Leases(Vec<(LeaseId, i64)>),
     End,
 }
@@ -100,9 +109,10 @@ impl Encoder {
         out.freeze()
     }
 
-    pub(crate) fn begin(&mut self, meta: &Meta) -> Bytes {
+    pub(crate) fn begin(&mut self, meta: &Meta, base: Option<i64>) -> Bytes {
+        self.payload.extend(base.into_iter().flat_map(i64::to_le_bytes));
         self.payload.extend_from_slice(&layout::encode_meta(meta));
-        self.block(BEGIN)
+        self.block(if base.is_some() { BEGIN_INCREMENT } else { BEGIN })
     }
 
     /// Returns true if the image's current block should be closed before `more` bytes are added.
@@ -123,9 +133,25 @@ impl Encoder {
         full
     }
 
-    /// Closes the image's last block of records; leases follow.
+    /// Closes the image's last block of records.
     pub(crate) fn records_done(&mut self) -> Option<Bytes> {
         (!self.payload.is_empty()).then(|| self.block(RECORDS))
+    }
+
+    pub(crate) fn page(&mut self, page: PageVersion, summary: &[u8], content: &[u8]) -> Option<Bytes> {
+        let full = self.is_full(24 + summary.len() + content.len()).then(|| self.block(PAGES));
+        self.payload.put_u64_le(page.id);
+        self.payload.put_u64_le(page.version);
+        for part in [summary, content] {
+            self.payload.put_u32_le(u32::try_from(part.len()).expect("a page is shorter than 4 GiB"));
+            self.payload.put_slice(part);
+        }
+        full
+    }
+
+    /// Closes the image's last block of pages.
+    pub(crate) fn pages_done(&mut self) -> Option<Bytes> {
+        (!self.payload.is_empty()).then(|| self.block(PAGES))
     }
 
     pub(crate) fn lease(&mut self, id: LeaseId, ttl: i64) -> Option<Bytes> {
@@ -177,7 +203,10 @@ impl Decoder {
         if header[2] != VERSION {
             return Err(ImageError::Version { found: header[2] });
         }
-        let (kind, len, found, crc) = (header[3], word(4) as usize, word(8), word(12));
+        let kind = header[3];
+        let len = word(4) as usize;
+        let found = word(8);
+        let crc = word(12);
         if len > MAX_BLOCK_BYTES {
             return Err(ImageError::Checksum { sequence: self.sequence });
         }
@@ -201,12 +230,26 @@ impl Decoder {
     }
 
     fn take(&mut self, kind: u8, payload: Bytes) -> Result<Block, ImageError> {
-        if (kind == BEGIN) != (self.sequence == 0) {
+        if matches!(kind, BEGIN | BEGIN_INCREMENT) != (self.sequence == 0) {
             return Err(Malformed("image: the begin block comes first and once").into());
         }
         let mut input = Reader::new(payload.clone());
         match kind {
-            BEGIN => Ok(Block::Begin(layout::decode_meta(payload)?)),
+            BEGIN => Ok(Block::Begin(layout::decode_meta(payload)?, None)),
+            BEGIN_INCREMENT => {
+                let base = input.i64()?;
+                Ok(Block::Begin(layout::decode_meta(payload.slice(size_of::<i64>()..))?, Some(base)))
+            }
+            PAGES => {
+                let mut pages = Vec::new();
+                while input.remaining() > 0 {
+                    let id = input.u64()?;
+                    let version = input.u64()?;
+                    pages
+                        .push((id, StoredPage { version, summary: input.bytes()?, content: input.bytes()? }));
+                }
+                Ok(Block::Pages(pages))
+            }
             RECORDS => {
                 let mut records = Vec::new();
                 while input.remaining() > 0 {
@@ -223,7 +266,8 @@ impl Decoder {
             LEASES => {
                 let mut leases = Vec::new();
                 while input.remaining() > 0 {
-                    let (id, ttl) = (input.i64()?, input.i64()?);
+                    let id = input.i64()?;
+                    let ttl = input.i64()?;
                     if self.last_lease >= Some(id) {
                         return Err(Malformed("image: leases are out of order").into());
                     }
@@ -256,16 +300,30 @@ impl Decoder {
 
 /// Returns the complete image of any storage.
 pub fn encode(storage: &dyn Storage) -> Vec<Bytes> {
+    encode_after(storage, None)
+}
+
+/// Returns the image of any storage; with a `base` revision, an incremental one.
+pub fn encode_after(storage: &dyn Storage, base: Option<i64>) -> Vec<Bytes> {
     let mut encoder = Encoder::default();
-    let mut blocks = vec![encoder.begin(&storage.meta())];
+    let mut blocks = vec![encoder.begin(&storage.meta(), base)];
     let mut body = Vec::new();
-    storage.scan(Revision { main: i64::MIN, sub: i64::MIN }, &mut |revision, record| {
-        body.clear();
-        layout::put_body(&mut body, &record);
-        blocks.extend(encoder.record(revision, &body));
-        true
-    });
+    storage.scan(
+        base.map_or(layout::FIRST, |main| Revision { main, sub: i64::MAX }),
+        &mut |revision, record| {
+            body.clear();
+            layout::put_body(&mut body, &record);
+            blocks.extend(encoder.record(revision, &body));
+            true
+        },
+    );
     blocks.extend(encoder.records_done());
+    if let Some(pages) = storage.pages().filter(|_| base.is_none()) {
+        pages.scan_summaries(&mut |page, summary| {
+            blocks.extend(encoder.page(page, &summary, &pages.page(page)))
+        });
+        blocks.extend(encoder.pages_done());
+    }
     for (id, ttl) in storage.leases() {
         blocks.extend(encoder.lease(id, ttl));
     }
@@ -284,13 +342,28 @@ pub fn decode<'a>(
     pieces: impl IntoIterator<Item = &'a Bytes>,
     storage: &mut dyn Storage,
 ) -> Result<Meta, ImageError> {
+    match decode_any(pieces, storage)? {
+        (meta, None) => Ok(meta),
+        (_, Some(_)) => Err(Malformed("image: it is incremental").into()),
+    }
+}
+
+/// Like [`decode`], but also takes an incremental image, and then returns its base revision, too.
+///
+/// # Errors
+/// Fails if the pieces are not a valid image.
+pub fn decode_any<'a>(
+    pieces: impl IntoIterator<Item = &'a Bytes>,
+    storage: &mut dyn Storage,
+) -> Result<(Meta, Option<i64>), ImageError> {
     let mut decoder = Decoder::default();
-    let mut meta = None;
+    let mut begin = None;
     for piece in pieces {
         decoder.feed(piece);
         while let Some(block) = decoder.next_block()? {
             match block {
-                Block::Begin(begin) => meta = Some(begin),
+                Block::Begin(meta, base) => begin = Some((meta, base)),
+                Block::Pages(pages) => put_pages(storage, pages),
                 Block::Records(records) => insert(storage, records)?,
                 Block::Leases(leases) => leases.into_iter().for_each(|(id, ttl)| storage.put_lease(id, ttl)),
                 Block::End => {}
@@ -298,9 +371,16 @@ pub fn decode<'a>(
         }
     }
     decoder.finish()?;
-    let meta = meta.ok_or(ImageError::Length)?;
+    let (meta, base) = begin.ok_or(ImageError::Length)?;
     storage.set_meta(&meta);
-    Ok(meta)
+    Ok((meta, base))
+}
+
+/// A storage without pages needs none: its index is rebuilt from the records.
+fn put_pages(storage: &mut dyn Storage, pages: Vec<(u64, StoredPage)>) {
+    if let Some(store) = storage.pages_mut() {
+        pages.into_iter().for_each(|(id, page)| store.put_page(id, page));
+    }
 }
 
 fn insert(storage: &mut dyn Storage, records: Vec<(Revision, Bytes)>) -> Result<(), ImageError> {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv::{LeaseId, Meta, Revision};
+use quorate_kv::{LeaseId, Meta, Revision, StoredPage};
 use redb::{Durability, Range};
 
 use crate::database::{self, Db, Options};
@@ -16,13 +16,21 @@ use crate::error::StorageError;
 use crate::generation;
 use crate::image::{Block, Decoder, Encoder, ImageError};
 use crate::layout;
+use crate::pages::PageWriter;
 use crate::state_file::ReleaseGuard;
-use crate::tally::{Kind, Tally};
+use crate::tally::{Kind, Tallies, Tally};
+use crate::verification::Marker;
+
+/// While the records before the base of an incremental image are read, an empty part is returned after this
+/// many bytes. So the sender can show progress, and notices if it should stop.
+const MAX_SKIPPED_BYTES: u64 = 16 << 20;
 
 /// The next part of the image to send.
 enum Stage {
     Begin,
     Records(Box<Range<'static, u128, &'static [u8]>>),
+    /// The id of the next page.
+    Pages(u64),
     Leases(std::vec::IntoIter<(LeaseId, i64)>),
     End,
     Done,
@@ -35,18 +43,31 @@ pub struct ImageReader {
     reading: Arc<database::Reading>,
     encoder: Encoder,
     stage: Stage,
-    /// The counts and the checksum total of the records and leases read so far. They are compared with the
-    /// stored tally before the image's last block is sent.
-    seen: Tally,
-    _release: ReleaseGuard,
+    base: Option<i64>,
+    /// The tallies of what has been read so far. They are compared with the stored ones before the image's
+    /// last block is sent.
+    seen: Tallies,
+    release: ReleaseGuard,
 }
 
 impl ImageReader {
     pub(crate) fn new(db: Arc<Db>, release: ReleaseGuard) -> Result<ImageReader, StorageError> {
         let reading = db.reading()?;
         let meta = reading.meta.clone();
-        let (encoder, seen) = (Encoder::default(), Tally::default());
-        Ok(ImageReader { db, meta, reading, encoder, stage: Stage::Begin, seen, _release: release })
+        let encoder = Encoder::default();
+        let seen = Tallies::default();
+        Ok(ImageReader { db, meta, reading, encoder, stage: Stage::Begin, base: None, seen, release })
+    }
+
+    /// Makes this an incremental image, with only the records after the main revision `base`. The older ones
+    /// are still read, because only the tally of all shows that none is missing.
+    ///
+    /// # Panics
+    /// Panics if a part has been read already.
+    #[must_use]
+    pub fn after(self, base: i64) -> ImageReader {
+        assert!(matches!(self.stage, Stage::Begin), "the base of an image is set before it is read");
+        ImageReader { base: Some(base), ..self }
     }
 
     /// Returns the image's metadata, including its applied index.
@@ -54,35 +75,53 @@ impl ImageReader {
         &self.meta
     }
 
-    /// Returns the share of the records' bytes that has been read, in thousandths.
+    /// Returns the share of the state's bytes that has been read, in thousandths.
     pub fn read_permille(&self) -> u32 {
-        self.seen.in_use.saturating_mul(1000).checked_div(self.reading.tally.in_use).unwrap_or(0).min(1000)
-            as u32
+        let bytes = |it: &Tallies| it.data.in_use + if self.base.is_none() { it.pages.in_use } else { 0 };
+        let permille = bytes(&self.seen).saturating_mul(1000).checked_div(bytes(&self.reading.tallies));
+        permille.unwrap_or(0).min(1000) as u32
     }
 
     /// Returns the next part of the image's byte stream, or `None` after the last.
     ///
     /// # Errors
     /// Fails if the file cannot be read, or if its content is damaged or incomplete. The stream then lacks
-    /// its end marker.
+    /// its end marker. Damage to a file with a paged index is [fatal](Options::fatal) instead: the file would
+    /// otherwise be trusted at the next start, too.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, StorageError> {
+        let db = Arc::clone(&self.db);
+        let reading = Arc::clone(&self.reading);
+        let chunk = reading.guarded(&db.path, || self.read_chunk());
+        let is_fatal = reading.pages.is_some() && chunk.as_ref().is_err_and(StorageError::is_damage);
+        match self.release.0.upgrade().filter(|_| is_fatal) {
+            Some(file) => Ok(file.or_fatal(chunk)),
+            None => chunk,
+        }
+    }
+
+    fn read_chunk(&mut self) -> Result<Option<Bytes>, StorageError> {
         loop {
             match &mut self.stage {
                 Stage::Begin => {
                     let range = self.reading.records.range::<u128>(..);
                     let range = range.map_err(|error| self.db.failed("read", error))?;
                     self.stage = Stage::Records(Box::new(range));
-                    return Ok(Some(self.encoder.begin(&self.meta)));
+                    return Ok(Some(self.encoder.begin(&self.meta, self.base)));
                 }
                 Stage::Records(range) => {
-                    match next_records(&self.db, range, &mut self.encoder, &mut self.seen)? {
+                    match next_records(&self.db, range, self.base, &mut self.encoder, &mut self.seen.data)? {
                         Some(block) => return Ok(Some(block)),
                         None => {
-                            self.stage = Stage::Leases(self.reading.leases(&self.db.path)?.into_iter());
+                            self.stage = Stage::Pages(0);
                             if let Some(block) = self.encoder.records_done() {
                                 return Ok(Some(block));
                             }
                         }
+                    }
+                }
+                &mut Stage::Pages(next) => {
+                    if let Some(block) = self.next_pages(next)? {
+                        return Ok(Some(block));
                     }
                 }
                 Stage::Leases(leases) => {
@@ -91,7 +130,7 @@ impl ImageReader {
                     let block = leases.find_map(|(id, ttl)| {
                         layout::seal_lease(&mut sealed, id, ttl);
                         let seal = layout::seal_of(&sealed);
-                        seen.add(Kind::Lease, layout::lease_key(id), seal, layout::LEASE_BYTES);
+                        seen.data.add(Kind::Lease, layout::lease_key(id), seal, layout::LEASE_BYTES);
                         encoder.lease(id, ttl)
                     });
                     match block {
@@ -103,7 +142,7 @@ impl ImageReader {
                     }
                 }
                 Stage::End => {
-                    let complete = self.seen.compare(&self.reading.tally);
+                    let complete = self.seen.data.compare(&self.reading.tallies.data);
                     complete.map_err(|what| StorageError::damaged(&self.db.path, what))?;
                     self.stage = Stage::Done;
                     return Ok(Some(self.encoder.end()));
@@ -112,15 +151,36 @@ impl ImageReader {
             }
         }
     }
+
+    /// Adds pages from the id `next` on until a block of the image is full, or there are no more.
+    fn next_pages(&mut self, next: u64) -> Result<Option<Bytes>, StorageError> {
+        let Self { db, reading, encoder, stage, seen, .. } = self;
+        if let Some(pages) = reading.pages.as_ref().filter(|_| self.base.is_none()) {
+            let mut block = None;
+            pages.each_summary(&db.path, next, &mut seen.pages, |page, summary| {
+                block = encoder.page(page, summary, &pages.content(&db.path, page)?);
+                *stage = Stage::Pages(page.id + 1);
+                Ok(block.is_none())
+            })?;
+            if block.is_some() {
+                return Ok(block);
+            }
+            pages.check_complete(&db.path, &seen.pages)?;
+        }
+        *stage = Stage::Leases(reading.leases(&db.path)?.into_iter());
+        Ok(encoder.pages_done())
+    }
 }
 
 /// Adds records until a block of the image is full, or there are no more.
 fn next_records(
     db: &Db,
     range: &mut Range<'static, u128, &'static [u8]>,
+    base: Option<i64>,
     encoder: &mut Encoder,
     seen: &mut Tally,
 ) -> Result<Option<Bytes>, StorageError> {
+    let pause_at = seen.in_use + MAX_SKIPPED_BYTES;
     for item in range {
         let (key, value) = item.map_err(|error| db.failed("read", error))?;
         let revision = layout::revision(key.value());
@@ -129,20 +189,29 @@ fn next_records(
         let body = body.map_err(|_| StorageError::record(&db.path, revision))?;
         let bytes = layout::RECORD_OVERHEAD + body.len() as u64;
         seen.add(Kind::Record, key.value(), layout::seal_of(value.value()), bytes);
-        if let Some(block) = encoder.record(revision, body) {
-            return Ok(Some(block));
+        let block = match Some(revision.main) > base {
+            true => encoder.record(revision, body),
+            false => (seen.in_use >= pause_at).then(Bytes::new),
+        };
+        if block.is_some() {
+            return Ok(block);
         }
     }
     Ok(None)
 }
 
 /// A new state file (generation), built from an image. It is complete and durable, but not yet in use.
+///
+/// The file of an incremental image never becomes a generation: it keeps its staging name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
     /// The number of the new state file, to be passed to [`activate`](crate::activate).
     pub generation: u64,
     pub path: PathBuf,
     pub meta: Meta,
+    /// If the image is incremental, the main revision after which it has all records. Such an image is
+    /// [applied](Image::apply_to), and not installed.
+    pub base: Option<i64>,
 }
 
 impl Image {
@@ -165,7 +234,9 @@ pub struct ImageWriter {
     db: Option<Db>,
     decoder: Decoder,
     meta: Option<Meta>,
-    tally: Tally,
+    base: Option<i64>,
+    tallies: Tallies,
+    is_finished: bool,
 }
 
 impl ImageWriter {
@@ -179,8 +250,10 @@ impl ImageWriter {
         let generation = generation::next(dir)?;
         let staging = generation::staging_path(dir, generation);
         let db = Some(Db::create(&staging, options)?);
-        let (dir, decoder) = (dir.to_owned(), Decoder::default());
-        Ok(ImageWriter { dir, generation, staging, db, decoder, meta: None, tally: Tally::default() })
+        let dir = dir.to_owned();
+        let decoder = Decoder::default();
+        let (meta, base, tallies) = Default::default();
+        Ok(ImageWriter { dir, generation, staging, db, decoder, meta, base, tallies, is_finished: false })
     }
 
     /// Returns the metadata, once the image's first block has arrived.
@@ -197,7 +270,8 @@ impl ImageWriter {
         self.decoder.feed(chunk);
         while let Some(block) = self.decoder.next_block().map_err(|error| self.faulty(error))? {
             match block {
-                Block::Begin(meta) => self.meta = Some(meta),
+                Block::Begin(meta, base) => (self.meta, self.base) = (Some(meta), base),
+                Block::Pages(pages) => self.write_pages(&pages)?,
                 Block::Records(records) => self.write_records(&records)?,
                 Block::Leases(leases) => self.write_leases(&leases)?,
                 Block::End => {}
@@ -213,20 +287,36 @@ impl ImageWriter {
     pub fn finish(mut self) -> Result<Image, StorageError> {
         self.decoder.finish().map_err(|error| self.faulty(error))?;
         let meta = self.meta.take().ok_or_else(|| self.faulty(ImageError::Length))?;
-        let tally = self.tally;
-        self.transact(Durability::Immediate, |txn| database::put_metadata(txn, &meta, &tally))?;
+        self.transact(Durability::Immediate, |txn| database::put_metadata(txn, &meta, &self.tallies))?;
         if let Some(db) = self.db.take() {
             db.close()?;
         }
-        let path = generation::complete_staged(&self.dir, self.generation)?;
-        Ok(Image { generation: self.generation, path, meta })
+        let path = match self.base {
+            Some(_) => self.staging.clone(),
+            None => generation::complete_staged(&self.dir, self.generation)?,
+        };
+        if self.tallies.has_pages() {
+            Marker::of(&self.dir).create();
+        }
+        self.is_finished = true;
+        Ok(Image { generation: self.generation, path, meta, base: self.base })
+    }
+
+    fn write_pages(&mut self, pages: &[(u64, StoredPage)]) -> Result<(), StorageError> {
+        let mut tally = self.tallies.pages;
+        self.transact(Durability::None, |txn| {
+            let mut writer = PageWriter::open(txn, &mut tally)?;
+            pages.iter().try_for_each(|(id, page)| writer.write(*id, Some(page)))
+        })?;
+        self.tallies.pages = tally;
+        Ok(())
     }
 
     fn write_records(&mut self, records: &[(Revision, Bytes)]) -> Result<(), StorageError> {
         for (_, body) in records {
             layout::fields(body).map_err(|error| self.faulty(error.into()))?;
         }
-        let mut tally = self.tally;
+        let mut tally = self.tallies.data;
         self.transact(Durability::None, |txn| {
             let mut table = txn.open_table(database::RECORDS)?;
             let mut cursor = table.upper_bound_mut(Bound::<u128>::Unbounded)?;
@@ -240,12 +330,12 @@ impl ImageWriter {
             }
             Ok(cursor.close()?)
         })?;
-        self.tally = tally;
+        self.tallies.data = tally;
         Ok(())
     }
 
     fn write_leases(&mut self, leases: &[(LeaseId, i64)]) -> Result<(), StorageError> {
-        let mut tally = self.tally;
+        let mut tally = self.tallies.data;
         self.transact(Durability::None, |txn| {
             let mut table = txn.open_table(database::LEASES)?;
             let mut sealed = Vec::new();
@@ -256,7 +346,7 @@ impl ImageWriter {
             }
             Ok(())
         })?;
-        self.tally = tally;
+        self.tallies.data = tally;
         Ok(())
     }
 
@@ -286,7 +376,9 @@ impl ImageWriter {
 impl Drop for ImageWriter {
     fn drop(&mut self) {
         drop(self.db.take());
-        // Ignore errors: either `finish` has renamed the staging file, or the next open deletes it.
-        let _ = generation::remove(&self.staging);
+        if !self.is_finished {
+            // Ignore errors: the next open deletes the file, too.
+            let _ = generation::remove(&self.staging);
+        }
     }
 }

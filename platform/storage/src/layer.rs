@@ -1,11 +1,11 @@
-//! Records and leases in memory: a store's changes that are not in the checkpoint file yet, or the whole
-//! content of a small file.
+//! Records, leases and pages in memory: a store's changes that are not in the checkpoint file yet, or the
+//! whole content of a small file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_kv::{LeaseId, Record, Revision};
+use quorate_kv::{LeaseId, Record, Revision, StoredPage};
 
-use crate::layout;
+use crate::{layout, pages};
 
 #[derive(Debug, Default)]
 pub(crate) struct Layer {
@@ -18,9 +18,22 @@ pub(crate) struct Layer {
     pub(crate) leases: BTreeMap<LeaseId, Option<i64>>,
     /// The size of the key-value records added to this layer.
     pub(crate) bytes: u64,
+    /// The pages of the index that were written (`Some`) and removed (`None`).
+    pub(crate) pages: BTreeMap<u64, Option<StoredPage>>,
+    page_bytes: u64,
 }
 
 impl Layer {
+    /// Returns the size of the added records and of the written pages.
+    pub(crate) fn all_bytes(&self) -> u64 {
+        self.bytes + self.page_bytes
+    }
+
+    pub(crate) fn set_page(&mut self, id: u64, page: Option<StoredPage>) {
+        self.page_bytes += page.as_ref().map_or(0, pages::bytes_of);
+        self.page_bytes -= self.pages.insert(id, page).flatten().as_ref().map_or(0, pages::bytes_of);
+    }
+
     pub(crate) fn insert(&mut self, revision: Revision, record: Record) {
         self.bytes += layout::record_bytes(&record);
         if self.last() < Some(revision) {

@@ -24,6 +24,9 @@ const TOMBSTONE: u8 = 2;
 
 pub(crate) const FORMAT: u32 = 2;
 
+/// The format of a file with a paged index. Earlier releases must refuse it: they would not update the pages.
+pub(crate) const PAGED_FORMAT: u32 = 3;
+
 /// The bytes that a record takes in addition to its body: 16 for its key and 4 for its checksum.
 pub(crate) const RECORD_OVERHEAD: u64 = 16 + 4;
 
@@ -56,6 +59,11 @@ pub(crate) fn body_len(record: &Record) -> usize {
 /// Returns the number of bytes that a record adds to [`Size::in_use`](quorate_kv::Size).
 pub(crate) fn record_bytes(record: &Record) -> u64 {
     RECORD_OVERHEAD + body_len(record) as u64
+}
+
+/// Like [`record_bytes`], given the record's stored value.
+pub(crate) fn stored_bytes(value: &[u8]) -> u64 {
+    16 + value.len() as u64
 }
 
 /// Appends the body of `record` (its encoding without the checksum) to `out`.
@@ -375,7 +383,8 @@ fn put_auth(out: &mut Writer, auth: &Auth) {
 }
 
 fn take_auth(input: &mut Reader) -> Result<Auth, Malformed> {
-    let (is_enabled, revision) = (input.bool()?, input.u64()?);
+    let is_enabled = input.bool()?;
+    let revision = input.u64()?;
     let user = |(name, ((password, set_at), roles))| (name, User::new(unpadded(password), set_at, roles));
     let users = BTreeMap::decode(input)?.into_iter().map(user).collect();
     Auth::from_parts(is_enabled, revision, users, BTreeMap::decode(input)?)

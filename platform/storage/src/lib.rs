@@ -21,15 +21,19 @@
 //! The state is in one file, `state-<n>.redb`, where n is the current [generation](generation). The file
 //! `CURRENT` holds its name.
 //! When another member sends a snapshot, an [`ImageWriter`] stores it as the next generation, which then
-//! becomes the current one.
+//! becomes the current one. An incremental snapshot is [applied](Image::apply_to) to the current one instead.
+//!
+//! The file of a large state also has the [pages](quorate_kv::PageStore) of its index. They pass through the
+//! same layers and checkpoints as the records. Such a file is opened without reading its records, and is
+//! [verified](Verifier) afterwards.
 //!
 //! Invariants:
 //! 1. A reopened `Store` has exactly the state that it had at some call of `begin_checkpoint`: records,
-//!    leases and [`Meta`](quorate_kv::Meta) together.
+//!    leases, pages and [`Meta`](quorate_kv::Meta) together.
 //! 2. That state is at least as new as the last checkpoint that was written with `durable` set.
-//! 3. Every record and lease on disk has a checksum over its key and its content, and is never returned if
+//! 3. Every record, lease and page on disk has a checksum over its key and content, and is never returned if
 //!    the checksum does not match. The metadata has a *tally* (counts, and a sum over all checksums), so
-//!    missing records and leases are detected when the `Store` is opened or an image is read from it.
+//!    missing ones are detected when the `Store` is verified or an image is read from it.
 //! 4. Opening a `Store` removes the files of all generations but the current one.
 //!
 //! Damage is reported when a `Store` is opened ([`StorageError::is_damage`]); it can then be [set
@@ -47,13 +51,17 @@ mod error;
 pub mod generation;
 pub mod image;
 mod image_file;
+mod increment;
 mod layer;
 mod layout;
 mod paced;
+mod page_cache;
+mod pages;
 mod private;
 mod state_file;
 mod store;
 mod tally;
+mod verification;
 
 pub use checkpoint::{Checkpoint, Committed, Retired};
 pub use database::{Options, is_panic_expected};
@@ -61,7 +69,10 @@ pub use error::StorageError;
 pub use generation::{activate, move_aside, set_aside};
 pub use image::ImageError;
 pub use image_file::{Image, ImageReader, ImageWriter};
+pub use increment::LockState;
+pub use page_cache::PageCache;
 pub use store::{Store, View};
+pub use verification::{Verifier, before_unwinding, require_verification};
 
 /// The backend trait of redb, the storage engine. A simulated or faulty disk implements it.
 pub use redb::StorageBackend;

@@ -18,7 +18,8 @@ use crate::error::StorageError;
 use crate::layer::Layer;
 use crate::layout;
 use crate::paced::{Access, Disk, lock};
-use crate::tally::Tally;
+use crate::tally::Tallies;
+use crate::verification::{Marker, Progress};
 
 /// A file of up to this length is first opened in a *dry run*, which writes nothing, to see whether its
 /// content is small enough to copy into memory. A longer file is not expected to qualify.
@@ -32,6 +33,10 @@ pub(crate) struct StateFile {
     pub(crate) options: Options,
     db: Mutex<Option<Arc<Db>>>,
     disk: Arc<Disk>,
+    /// `None` if the file is on a simulated disk, without a directory.
+    marker: Option<Marker>,
+    /// Set while the file is being verified after its opening. Locked while a checkpoint is written.
+    pub(crate) verification: Mutex<Option<Progress>>,
 }
 
 /// A guard that calls [`StateFile::release`] when dropped. In a struct, declare it after the fields that use
@@ -51,7 +56,7 @@ impl Drop for ReleaseGuard {
 pub(crate) struct Saved {
     pub(crate) copy: Layer,
     file: Option<(Arc<Reading>, Arc<Db>)>,
-    pub(crate) tally: Tally,
+    pub(crate) tallies: Tallies,
     /// The file's length.
     pub(crate) total: u64,
 }
@@ -61,7 +66,7 @@ impl Saved {
     /// the result holds no reference to `db`.
     pub(crate) fn of(db: &Arc<Db>, is_copied: bool) -> Result<Saved, StorageError> {
         let reading = db.reading()?;
-        let mut saved = Saved { tally: reading.tally, total: reading.total, ..Saved::default() };
+        let mut saved = Saved { tallies: reading.tallies, total: reading.total, ..Saved::default() };
         if !is_copied {
             return Ok(Saved { file: Some((reading, Arc::clone(db))), ..saved });
         }
@@ -80,8 +85,26 @@ impl Saved {
 }
 
 impl StateFile {
-    pub(crate) fn new(path: &Path, disk: Arc<Disk>, options: &Options) -> StateFile {
-        StateFile { path: path.to_owned(), options: *options, db: Mutex::default(), disk }
+    pub(crate) fn new(path: &Path, disk: Arc<Disk>, marker: Option<Marker>, options: &Options) -> StateFile {
+        let (db, verification) = Default::default();
+        StateFile { path: path.to_owned(), options: *options, db, disk, marker, verification }
+    }
+
+    /// Lets the next start skip the verification of a file with a paged index.
+    pub(crate) fn allow_later_verification(&self) {
+        self.marker.iter().for_each(Marker::create);
+    }
+
+    /// Makes the next start verify the whole file.
+    pub(crate) fn require_verification(&self) {
+        self.marker.iter().for_each(Marker::remove);
+    }
+
+    pub(crate) fn or_fatal<T>(&self, result: Result<T, StorageError>) -> T {
+        result.unwrap_or_else(|error| {
+            self.require_verification();
+            (self.options.fatal)(error)
+        })
     }
 
     /// Reads the last checkpoint, and makes sure that it is durable. With `may_be_blank`, a disk without a
@@ -105,6 +128,13 @@ impl StateFile {
             disk.write(0, &header).and_then(|()| disk.sync_data()).map_err(failed)?;
             return Ok(loaded);
         }
+        if self.marker.as_ref().is_some_and(Marker::exists) {
+            // The regular open below verifies the file, and so decides whether an error is damage.
+            match database::guarded(&self.path, || self.open_unverified()) {
+                Ok(Some(loaded)) => return Ok(loaded),
+                Ok(None) | Err(_) => self.require_verification(),
+            }
+        }
         let db = self.open(Access::Write, self.options.verify && len > 0)?;
         // Test for missing tables, not for an empty file: a crash may have come after redb set up a new file,
         // but before the tables were created.
@@ -115,8 +145,30 @@ impl StateFile {
         let reading = db.reading()?;
         if self.options.verify {
             reading.verify(&self.path)?;
+            if reading.tallies.has_pages() {
+                self.allow_later_verification();
+            }
         }
         Ok((Saved::of(lock(&self.db).insert(db), false)?, reading.meta.clone()))
+    }
+
+    /// Opens a file with a paged index, and verifies only the summaries. Returns `None` for another file.
+    fn open_unverified(&self) -> Result<Option<(Saved, Meta)>, StorageError> {
+        let db = self.open(Access::Write, false)?;
+        let check = || {
+            db.check_format()?;
+            let reading = db.reading()?;
+            reading.verify_summaries(&self.path)?;
+            Ok(reading.tallies.has_pages().then(|| reading.meta.clone()))
+        };
+        // Unless it is fenced, redb commits to a file when it closes it.
+        let checked = database::guarded(&self.path, check);
+        let Ok(Some(meta)) = checked else {
+            db.file.fence();
+            return checked.map(|_| None);
+        };
+        *lock(&self.verification) = self.options.verify.then(Progress::default);
+        Ok(Some((Saved::of(lock(&self.db).insert(db), false)?, meta)))
     }
 
     /// Lets redb verify the file without changing it, and returns its content if that is small.
@@ -125,7 +177,7 @@ impl StateFile {
         db.file.fence();
         db.check_format()?;
         let reading = db.reading()?;
-        match self.options.is_small(&reading.tally) {
+        match self.options.is_small(&reading.tallies) {
             true => Ok(Some((Saved::of(&db, true)?, reading.meta.clone()))),
             false => Ok(None),
         }
@@ -141,6 +193,13 @@ impl StateFile {
         let mut slot = lock(&self.db);
         let db = slot.take().map_or_else(|| self.reopen(), Ok)?;
         Ok(Arc::clone(slot.insert(db)))
+    }
+
+    /// Like [`StateFile::db`], for a reader that needs a state which agrees with its applied index.
+    pub(crate) fn whole_db(&self) -> Result<Arc<Db>, StorageError> {
+        Some(self.db()?)
+            .filter(|db| !db.is_partial())
+            .ok_or_else(|| StorageError::partial("read", &self.path))
     }
 
     fn reopen(&self) -> Result<Arc<Db>, StorageError> {
@@ -169,6 +228,9 @@ impl StateFile {
         let mut slot = lock(&self.db);
         let db = slot.take().map_or_else(|| self.reopen(), Ok)?;
         let db = slot.insert(db);
+        if db.is_partial() {
+            return Ok(());
+        }
         // redb can move pages only while the file has no readers.
         let is_copied = saved.file.take().is_none();
         if let Some(db) = Arc::get_mut(db) {

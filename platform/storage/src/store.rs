@@ -3,12 +3,14 @@
 //! The checkpoint file can exist in several versions, called generations. `Store` opens the current
 //! generation first, and only then deletes the others.
 
+mod paging;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_kv::{LeaseId, Meta, Record, Revision, Size, Storage, VisitHead};
+use quorate_kv::{LeaseId, Meta, PageStore, Record, Revision, Size, Storage, VisitHead};
 use redb::StorageBackend;
 
 use crate::checkpoint::{Checkpoint, Committed, Retired};
@@ -19,7 +21,9 @@ use crate::image_file::{Image, ImageReader};
 use crate::layer::Layer;
 use crate::layout;
 use crate::paced::Disk;
+use crate::page_cache::{Owner, PageCache};
 use crate::state_file::{ReleaseGuard, Saved, StateFile};
+use crate::verification::{Marker, Verifier};
 
 /// Holds records, leases and metadata. Recent changes are in memory, and take precedence over the file. See
 /// the crate's documentation.
@@ -33,6 +37,9 @@ pub struct Store {
     /// The greatest revision that may be in `frozen` or the checkpoint file; later revisions are in `pending`
     /// only.
     below: Option<Revision>,
+    page_cache: Option<(Arc<PageCache>, Owner)>,
+    /// True while the store has only a part of an incremental image.
+    is_partial: bool,
 }
 
 /// A read-only view of the state as of one checkpoint, returned by [`Store::view`].
@@ -109,7 +116,7 @@ impl Store {
             return Err(StorageError::Missing { current: generation::current_path(dir), path });
         }
         let disk = database::locked(&path, "open", File::options().read(true).write(true).open(&path))?;
-        Store::over(StateFile::new(&path, disk, options), false)
+        Store::over(StateFile::new(&path, disk, Some(Marker::of(dir)), options), false)
     }
 
     /// Handles a missing `CURRENT` file, which normally names the generation (version) of the state's file in
@@ -144,7 +151,7 @@ impl Store {
         backend: impl StorageBackend,
         options: &Options,
     ) -> Result<Store, StorageError> {
-        Store::over(StateFile::new(Path::new(name), Arc::new(Disk(Box::new(backend))), options), true)
+        Store::over(StateFile::new(Path::new(name), Arc::new(Disk(Box::new(backend))), None, options), true)
     }
 
     fn over(file: StateFile, may_be_blank: bool) -> Result<Store, StorageError> {
@@ -152,7 +159,9 @@ impl Store {
         database::guarded(&file.path, || {
             let (saved, meta) = file.load(may_be_blank)?;
             let below = saved.reading().map_or(Ok(saved.copy.last()), |reading| reading.last(&file.path))?;
-            Ok(Store { pending: Layer::default(), frozen: None, saved, file: Arc::clone(&file), meta, below })
+            let pending = Layer::default();
+            let file = Arc::clone(&file);
+            Ok(Store { pending, frozen: None, saved, file, meta, below, page_cache: None, is_partial: false })
         })
     }
 
@@ -160,21 +169,30 @@ impl Store {
         &self.file.path
     }
 
-    /// Returns the size of the records added since the last `begin_checkpoint`. The host uses this size to
-    /// decide when a checkpoint is due.
+    /// Returns the size of the records and pages written since the last `begin_checkpoint`. The host uses
+    /// this size to decide when a checkpoint is due.
     pub fn pending_bytes(&self) -> u64 {
-        self.pending.bytes
+        self.pending.all_bytes()
     }
 
-    /// Returns the size of the records that are not in the checkpoint file yet, including those being
-    /// written.
+    /// Returns the size of the records and pages that are not in the checkpoint file yet, including those
+    /// being written.
     pub fn unsaved_bytes(&self) -> u64 {
-        self.pending.bytes + self.frozen.as_ref().map_or(0, |layer| layer.bytes)
+        self.pending.all_bytes() + self.frozen.as_deref().map_or(0, Layer::all_bytes)
     }
 
     /// Returns the number of records at the last checkpoint.
     pub fn saved_records(&self) -> u64 {
-        self.saved.tally.records
+        self.saved.tallies.data.records
+    }
+
+    /// Returns the handle with which the host verifies a file that was opened without verification.
+    pub fn verifier(&self) -> Verifier {
+        Verifier(Arc::clone(&self.file))
+    }
+
+    pub(crate) fn set_partial(&mut self, is_partial: bool) {
+        self.is_partial = is_partial;
     }
 
     /// Begins a checkpoint by freezing the changes made so far, so that they can be written to the file. They
@@ -187,7 +205,9 @@ impl Store {
         let layer = Arc::new(std::mem::take(&mut self.pending));
         self.below = self.below.max(layer.last());
         self.frozen = Some(Arc::clone(&layer));
-        Checkpoint { file: Arc::clone(&self.file), meta: self.meta.clone(), layer, tally: self.saved.tally }
+        let file = Arc::clone(&self.file);
+        let meta = self.meta.clone();
+        Checkpoint { file, meta, layer, tallies: self.saved.tallies, is_partial: self.is_partial }
     }
 
     /// Finishes a checkpoint that has been written to the file: its changes are read from the file from now
@@ -230,7 +250,7 @@ impl Store {
     /// # Errors
     /// Fails if the file cannot be read.
     pub fn image(&self) -> Result<ImageReader, StorageError> {
-        ImageReader::new(self.file.db()?, self.release_guard())
+        ImageReader::new(self.file.whole_db()?, self.release_guard())
     }
 
     /// Returns a view of the state as of the last committed checkpoint. The view can be read repeatedly,
@@ -239,7 +259,7 @@ impl Store {
     /// # Errors
     /// Fails if the file cannot be read.
     pub fn view(&self) -> Result<View, StorageError> {
-        let db = self.file.db()?;
+        let db = self.file.whole_db()?;
         Ok(View { reading: db.reading()?, db, _release: self.release_guard() })
     }
 
@@ -248,7 +268,7 @@ impl Store {
     }
 
     fn or_fatal<T>(&self, result: Result<T, StorageError>) -> T {
-        result.unwrap_or_else(|error| (self.file.options.fatal)(error))
+        self.file.or_fatal(result)
     }
 
     /// Returns the in-memory layers, newest first.
@@ -279,10 +299,17 @@ impl Store {
 
 impl Storage for Store {
     fn get(&self, revision: Revision) -> Option<Record> {
-        match self.in_memory(revision) {
-            Some(found) => found.cloned(),
-            None => self.or_fatal(self.saved.reading()?.get(self.path(), revision)),
+        if let Some(found) = self.in_memory(revision) {
+            return found.cloned();
         }
+        let reading = self.saved.reading()?;
+        if reading.pages.is_none() {
+            return self.or_fatal(reading.get(self.path(), revision));
+        }
+        // The file may be unverified, and the state machine asks only for records that are in its index.
+        let get =
+            || reading.get(self.path(), revision)?.ok_or_else(|| StorageError::record(self.path(), revision));
+        Some(self.or_fatal(database::guarded(self.path(), get)))
     }
 
     fn get_many(&self, revisions: &[Revision], visit: &mut dyn FnMut(usize, Record)) {
@@ -321,8 +348,10 @@ impl Storage for Store {
 
     fn scan(&self, from: Revision, visit: &mut dyn FnMut(Revision, Record) -> bool) {
         if let Some(reading) = self.saved.reading().filter(|_| Some(from) <= self.below) {
-            for item in self.or_fatal(reading.range(self.path(), from)) {
-                let (revision, record) = self.or_fatal(item);
+            let mut range = self.or_fatal(reading.guarded(self.path(), || reading.range(self.path(), from)));
+            while let Some((revision, record)) =
+                self.or_fatal(reading.guarded(self.path(), || range.next().transpose()))
+            {
                 if !self.is_removed(revision) && !visit(revision, record) {
                     return;
                 }
@@ -378,7 +407,17 @@ impl Storage for Store {
     }
 
     fn size(&self) -> Size {
-        Size { total: self.saved.total, in_use: self.saved.tally.in_use + self.unsaved_bytes() }
+        let unsaved = self.pending.bytes + self.frozen.as_ref().map_or(0, |layer| layer.bytes);
+        let saved = self.saved.tallies.data.in_use + self.saved.tallies.pages.in_use;
+        Size { total: self.saved.total, in_use: saved + unsaved }
+    }
+
+    fn pages(&self) -> Option<&dyn PageStore> {
+        Some(self)
+    }
+
+    fn pages_mut(&mut self) -> Option<&mut dyn PageStore> {
+        Some(self)
     }
 }
 

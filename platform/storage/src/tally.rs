@@ -3,7 +3,7 @@
 //! A checksum verifies an existing record, but cannot show that one is missing. So the metadata of a
 //! checkpoint has a [`Tally`], updated with every change: the number of records and leases, and an
 //! order-independent sum over all their checksums. Code that reads the whole content recomputes the tally and
-//! compares it with the stored tally. This happens when the file is opened, and before the last part of an
+//! compares it with the stored tally. This happens when the file is verified, and before the last part of an
 //! image is sent.
 //!
 //! The sum is a wrapping sum of one 64-bit hash per stored value, so a value can be subtracted again. It
@@ -22,6 +22,32 @@ pub(crate) struct Tally {
 }
 
 layout!(struct Tally { in_use, records, leases, sum });
+
+/// The tallies of a file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tallies {
+    /// The tally of the records and leases.
+    pub(crate) data: Tally,
+    /// The tally of the [pages](crate::pages) of the index, which counts each as a record. It is stored only
+    /// if there are pages.
+    pub(crate) pages: Tally,
+}
+
+impl Tallies {
+    pub(crate) fn has_pages(&self) -> bool {
+        self.pages.records > 0
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        if self.has_pages() { Writer::whole(&(self.data, self.pages)) } else { Writer::whole(&self.data) }
+    }
+
+    pub(crate) fn decode(body: Bytes) -> Result<Tallies, Malformed> {
+        let without_pages = Reader::whole(body.clone()).map(|data| (data, Tally::default()));
+        let both = without_pages.or_else(|_| Reader::whole(body));
+        both.map(|(data, pages)| Tallies { data, pages }).map_err(|_| Malformed("tally: wrong length"))
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -60,14 +86,6 @@ impl Tally {
         *count = count.saturating_sub(1);
         self.in_use = self.in_use.saturating_sub(bytes);
         self.sum = self.sum.wrapping_sub(mixed(kind, key, seal));
-    }
-
-    pub(crate) fn encode(&self) -> Bytes {
-        Writer::whole(self)
-    }
-
-    pub(crate) fn decode(body: Bytes) -> Result<Tally, Malformed> {
-        Reader::whole(body).map_err(|_| Malformed("tally: wrong length"))
     }
 
     /// Checks that `self`, the tally of the content that was read, equals `expected`. The error
@@ -109,7 +127,10 @@ mod tests {
             }
             gone.iter().for_each(|(key, seal)| tally.remove(Kind::Record, *key, *seal, 9));
             prop_assert_eq!(tally, plain);
-            prop_assert_eq!(Tally::decode(tally.encode()), Ok(tally));
+            for pages in [Tally::default(), Tally { records: 1, ..plain }] {
+                let tallies = Tallies { data: tally, pages };
+                prop_assert_eq!(Tallies::decode(tallies.encode()), Ok(tallies));
+            }
             let ((lease, key), seal) = stored.iter().nth(at.index(stored.len())).expect("one");
             let mut other = tally;
             other.remove(kind(*lease), *key, *seal, 5);

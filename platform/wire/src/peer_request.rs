@@ -79,6 +79,8 @@ pub enum PeerRequest {
         /// The encoded condition, opaque to this crate.
         condition: Bytes,
     },
+    /// Asks how far the member's state has come, before it is sent a snapshot. Needs cluster level 7.
+    Position,
     /// Addresses the request `ask` to a group other than the first. `ask` must not be an `InGroup` itself.
     InGroup {
         group: u32,
@@ -102,7 +104,7 @@ impl PeerRequest {
     pub fn is_long(&self) -> bool {
         match self {
             PeerRequest::InGroup { ask, .. } => ask.is_long(),
-            ask => matches!(ask, PeerRequest::HashKv { .. }),
+            ask => matches!(ask, PeerRequest::HashKv { .. } | PeerRequest::Position),
         }
     }
 }
@@ -172,6 +174,8 @@ pub enum PeerResponse {
         /// ones.
         is_complete: bool,
     },
+    /// The answer to [`PeerRequest::Position`].
+    Position { applied_index: u64, revision: i64 },
     /// The request is refused.
     Refused {
         /// The reason, as a message for the operator.
@@ -223,6 +227,7 @@ layout!(enum PeerRequest "question: unknown kind" {
     14 => Progress,
     15 => Retire,
     16 => Condition { condition },
+    17 => Position,
 });
 
 fn take_inner(input: &mut Reader) -> Result<Box<PeerRequest>, Malformed> {
@@ -246,6 +251,7 @@ layout!(enum PeerResponse "answer: unknown kind" {
     14 => Room { lacks_descriptors, lacks_threads },
     15 => Progress { cluster, member, chosen, round, last, has_leader },
     16 => Retiring { is_complete },
+    17 => Position { applied_index, revision },
 });
 layout!(struct StateHash { applied, revision, compact_revision, hash });
 layout!(struct Roster { cluster, protocol, leader, members, removed });

@@ -439,7 +439,9 @@ fn an_encoding_never_changes() {
         [PeerRequest::Room, PeerRequest::Progress, PeerRequest::Retire],
     );
     let condition = PeerRequest::Condition { condition: "opaque".into() };
-    encodings::check("tests/encodings/questions-level-7.txt", &asks, [condition]);
+    encodings::check("tests/encodings/questions-level-7.txt", &asks, [condition, PeerRequest::Position]);
+    let position = PeerResponse::Position { applied_index: 1, revision: 2 };
+    encodings::check("tests/encodings/answers-level-7.txt", &answers, [position]);
     let room = PeerResponse::Room { lacks_descriptors: true, lacks_threads: false };
     let progress =
         PeerResponse::Progress { cluster: 1, member: 2, chosen: 3, round: 4, last: 5, has_leader: true };

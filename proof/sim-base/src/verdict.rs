@@ -22,6 +22,7 @@
 //! | TransferBeforeRemoval: a leader does not propose its own removal without first trying to transfer its leadership, if another voter could take over | at every change of the membership |
 //! | ReplicaKept: no node removes a replica that is a voter | at every removal |
 //! | LogWorks: the log accepts every write unless its disk has failed | at every write |
+//! | IndexSound: a paged index has exactly the versions of the records | after each batch of entries, and each restart |
 //! | SnapshotImage, Wire: everything that arrives decodes to what was sent | at every message |
 //! | KeysFollow, LookupCorrect, LookupAnswered: see `quorate_sim_nodes::chord` | during recovery |
 //! | LookupOnce: no lookup has two results | always |

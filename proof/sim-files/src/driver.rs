@@ -376,7 +376,7 @@ impl World for FilesWorld {
 
     fn complete_stats(&mut self) {
         self.cluster.complete_stats();
-        self.cluster.base.env.stats.files = std::mem::take(&mut self.sim.world().counts);
+        self.cluster.base.env.stats.files.append(&mut self.sim.world().counts);
     }
 }
 

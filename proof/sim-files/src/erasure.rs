@@ -2,12 +2,11 @@
 //!
 //! Blobs would be old enough only after most runs, so the operator often asks for a conversion.
 
-use quorate_files::{BlockId, Error, Request, Response};
+use quorate_files::{BlockId, Error, Request};
 use quorate_kv::{Code, DirectoryChange, ErasureChange};
 
+use super::host::Reply;
 use super::world::{Sim, World, note};
-
-type Reply = Result<Response, Error>;
 
 /// The interval between the operator's commands after the faults.
 const CHECK_MS: u64 = 1_000;

@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 use quorate_crc::crc32c;
 use quorate_files::{BlobId, BlockId, Error, ObjectStore, Query, Request, Response};
 
+use super::host::Reply;
 use super::world::{Sim, World};
 use crate::plant::Plant;
-
-type Reply = Result<Response, Error>;
 
 impl World {
     fn is_parity(&self, piece: BlockId) -> bool {

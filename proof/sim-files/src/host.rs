@@ -29,7 +29,7 @@ const SLOW_DISK_MS: u64 = 1_000;
 /// `driver` ignores violations with this text.
 pub const NO_START: &str = "does not start";
 
-type Reply = Result<Response, Error>;
+pub type Reply = Result<Response, Error>;
 
 struct Process {
     sim: Sim,

@@ -34,6 +34,7 @@ mod journal;
 mod keyspace;
 pub mod ledger;
 mod log_fuzz;
+mod paging;
 pub mod process;
 pub mod replica;
 pub mod service;

@@ -16,7 +16,7 @@ pub(crate) fn end_process() {
         // The storage engine may panic on a damaged file. The store catches that panic and reports the
         // damage, with the remedy.
         if quorate_server::is_panic_expected() {
-            return;
+            return quorate_server::before_unwinding();
         }
         if quorate_server::is_reading_request() {
             return tracing::error!(

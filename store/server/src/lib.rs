@@ -21,7 +21,7 @@ pub use quorate_node::{identity, panics};
 pub use quorate_redis_host::is_running_cache;
 pub use quorate_s3::is_reading_request;
 pub use quorate_snapshot::Revisions;
-pub use quorate_storage::is_panic_expected;
+pub use quorate_storage::{before_unwinding, is_panic_expected};
 pub use start::data_dir::Snapshot;
 pub use start::error::StartError;
 pub use start::moved::member_in;

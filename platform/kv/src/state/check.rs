@@ -4,10 +4,10 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
 use super::State;
+use crate::index::MemoryIndex;
 use crate::record::Revision;
+use crate::span::Span;
 use crate::storage::Storage;
-use crate::tree::{CountedTree, Only};
-use crate::versions::Versions;
 
 impl<S: Storage> State<S> {
     /// Checks the invariants. Reads every record.
@@ -17,7 +17,7 @@ impl<S: Storage> State<S> {
     pub fn check(&self) -> Result<(), &'static str> {
         let mut last = Revision::default();
         let mut ordered = true;
-        let mut index = CountedTree::<Versions>::new();
+        let mut index = MemoryIndex::new();
         self.storage.scan(Revision::default(), &mut |revision, record| {
             ordered &= last < revision;
             last = revision;
@@ -33,19 +33,11 @@ impl<S: Storage> State<S> {
         if self.storage.meta() != self.meta {
             return Err("the storage has other metadata than the state");
         }
-        self.check_index(&index)?;
+        match &self.loading {
+            Some(loading) => loading.index.check(&index)?,
+            None => self.index.check(&self.storage, &index)?,
+        }
         self.check_leases()
-    }
-
-    fn check_index(&self, rebuilt: &CountedTree<Versions>) -> Result<(), &'static str> {
-        let index = self.loading.as_ref().map_or(&self.index, |loading| &loading.index);
-        let counts = |tree: &CountedTree<Versions>| (tree.len(), tree.weight().live, tree.weight().stale);
-        let mut equal = counts(index) == counts(rebuilt);
-        index.ascend(&[], Only::Any, &mut |key, versions| {
-            equal &= rebuilt.get(key).is_some_and(|other| versions.is_same(other));
-            equal
-        });
-        if equal { Ok(()) } else { Err("the index is not that of the stored records") }
     }
 
     fn check_leases(&self) -> Result<(), &'static str> {
@@ -61,9 +53,8 @@ impl<S: Storage> State<S> {
             }
         }
         let mut equal = true;
-        self.index.ascend(&[], Only::Live, &mut |key, versions| {
-            let lease = versions.head().map_or(0, |head| head.lease);
-            equal &= attached.remove(key).unwrap_or(0) == lease;
+        self.each_live(Span::ALL, |key, head| {
+            equal &= attached.remove(key).unwrap_or(0) == head.lease;
             equal
         });
         if equal && attached.is_empty() {

@@ -7,26 +7,24 @@
 //!
 //! The removal runs in *passes*. A pass visits, in key order, the keys that have records to remove. A new
 //! compaction does not restart a running pass, because with frequent compactions the last keys would then
-//! never be reached. Instead, the pass uses the new compaction's revision for its remaining keys, and another
-//! pass follows. After the member restarts, a new pass begins at the first key. That is safe because a key's
-//! records are removed oldest first, so any partial removal leaves a valid state.
+//! never be reached. Instead, another pass follows. If the index is in memory, the running pass already uses
+//! the new compaction's revision for its remaining keys. After the member restarts, a new pass begins at the
+//! first key. That is safe because a key's records are removed oldest first, so any partial removal leaves a
+//! valid state.
 
 use alloc::boxed::Box;
-use alloc::vec::Vec;
 
 use super::State;
 use crate::Error;
 use crate::record::Revision;
 use crate::storage::{Meta, Storage};
-use crate::tree::Only;
-use crate::versions::Version;
 
 /// One pass over the keys, which removes compacted records from the index and the storage.
 #[derive(Clone, Debug)]
 pub struct Compaction {
     /// The revision of the compaction that this pass over the keys completes.
     target: i64,
-    /// The first key not yet visited.
+    /// Where the next step begins in the index.
     cursor: Box<[u8]>,
 }
 
@@ -36,16 +34,6 @@ impl Compaction {
         let target = meta.compact_revision;
         (meta.finished_compaction < target).then(|| Compaction { target, cursor: Box::default() })
     }
-}
-
-/// The records that one step of a compaction removes.
-#[derive(Default)]
-struct Garbage {
-    revisions: Vec<Revision>,
-    /// The affected keys, each with how many of its oldest versions to remove.
-    keys: Vec<(Box<[u8]>, usize)>,
-    /// The next key to visit; `None` at the end of the pass.
-    cursor: Option<Box<[u8]>>,
 }
 
 impl<S: Storage> State<S> {
@@ -64,21 +52,20 @@ impl<S: Storage> State<S> {
         Ok(())
     }
 
-    /// Removes up to `budget` compacted records, visiting no more than `budget` keys. Returns true if there
-    /// is more to do.
+    /// Removes up to `budget` compacted records, visiting no more than `budget` keys. A paged index may
+    /// exceed that by one page. Returns true if there is more to do.
     ///
     /// The last step of a pass records in [`Meta`] that the compaction is finished, and stores that `Meta`.
     pub fn compact_step(&mut self, budget: usize) -> bool {
         let Some(pass) = &self.compaction else { return false };
         let target = pass.target;
-        let garbage = self.garbage(&pass.cursor, budget.max(1));
-        self.storage.remove(&garbage.revisions);
-        for (key, count) in garbage.keys {
-            if self.index.change(&key, |versions| versions.forget(count)) == Some(true) {
-                self.index.remove(&key);
-            }
-        }
-        match garbage.cursor {
+        // A key's versions can span pages. With a higher revision for the later pages, the pass would remove
+        // newer versions while older ones remain.
+        let revision = if self.is_index_paged() { target } else { self.meta.compact_revision };
+        let removed = self.index.compact(&mut self.storage, &pass.cursor, revision, budget.max(1));
+        self.storage.remove(&removed.revisions);
+        self.removed_through = self.removed_through.max(revision);
+        match removed.cursor {
             Some(cursor) => self.compaction = Some(Compaction { target, cursor }),
             None => {
                 self.meta.finished_compaction = target;
@@ -87,33 +74,6 @@ impl<S: Storage> State<S> {
             }
         }
         self.compaction.is_some()
-    }
-
-    /// Returns the next records that the compaction removes, from the key `cursor` on.
-    fn garbage(&self, cursor: &[u8], budget: usize) -> Garbage {
-        let mut garbage = Garbage::default();
-        let mut looked = 0;
-        self.index.ascend(cursor, Only::Stale, &mut |key, versions| {
-            let left = budget.saturating_sub(garbage.revisions.len());
-            if left == 0 || looked == budget {
-                garbage.cursor = Some(key.into());
-                return false;
-            }
-            looked += 1;
-            let revisions = versions.garbage(self.meta.compact_revision, left);
-            if !revisions.is_empty() {
-                garbage.keys.push((key.into(), revisions.len()));
-                garbage.revisions.extend(&revisions);
-            }
-            // If this compaction step's budget ran out at this key, the key may have more garbage, so the
-            // next step begins there.
-            let full = revisions.len() == left;
-            if full {
-                garbage.cursor = Some(key.into());
-            }
-            !full
-        });
-        garbage
     }
 
     /// Returns true if the record of `key` at `revision` survives all compactions that have been applied.
@@ -125,7 +85,7 @@ impl<S: Storage> State<S> {
         if revision.main > compact {
             return true;
         }
-        let newest: Option<Version> = self.index.get(key).and_then(|versions| versions.at(compact));
+        let newest = self.index.find(&self.storage, key, compact).map(|found| found.version);
         newest.is_some_and(|newest| {
             newest.revision() == revision && (!newest.is_tombstone() || revision.main == compact)
         })

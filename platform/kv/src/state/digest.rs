@@ -5,12 +5,12 @@ use crate::Error;
 use crate::auth::Auth;
 use crate::checksum::hash_record;
 use crate::crc::Crc32c;
+use crate::index::Direction;
 use crate::maintenance::{AlarmKind, Maintenance};
 use crate::members::Members;
 use crate::record::{Record, Revision};
-use crate::span::{End, Span};
+use crate::span::Span;
 use crate::storage::Storage;
-use crate::tree::{Only, Weigh};
 use quorate_directory::{Directory, DirectoryEntry};
 use quorate_protocol::codec::{Encode, Writer};
 
@@ -116,10 +116,9 @@ impl<S: Storage> State<S> {
     /// Returns true if any key existed when the store was at revision `at`.
     fn any_live(&self, at: i64) -> bool {
         let mut any = false;
-        let everything = Span { start: &[], end: End::Open };
-        self.each_key(everything, Only::MaybeLiveAt(at), false, &mut |_, versions| {
-            any = versions.was_live(at);
-            !any
+        self.index.scan(&self.storage, (Span::ALL, Direction::Ascending), at, &mut |_, _| {
+            any = true;
+            false
         });
         any
     }
@@ -127,8 +126,7 @@ impl<S: Storage> State<S> {
     /// Returns true if the record at `revision` was the newest record of `key` when the store was at revision
     /// `at`.
     fn is_live_record(&self, revision: Revision, key: &[u8], at: i64) -> bool {
-        let newest = self.index.get(key).and_then(|versions| versions.at(at));
-        newest.is_some_and(|newest| newest.revision() == revision)
+        self.index.find(&self.storage, key, at).is_some_and(|found| found.version.revision() == revision)
     }
 
     /// Returns a digest of the state that commands determine: records, leases and their keys, the members

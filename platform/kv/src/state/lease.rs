@@ -13,9 +13,8 @@ use super::write::Change;
 use crate::Error;
 use crate::outcome::Outcome;
 use crate::record::LeaseId;
+use crate::span::Span;
 use crate::storage::Storage;
-use crate::tree::{CountedTree, Only};
-use crate::versions::Versions;
 
 /// The maximum time to live in seconds.
 pub const MAX_TTL: i64 = 9_000_000_000;
@@ -54,25 +53,24 @@ pub struct LeaseView {
     pub keys: Vec<Bytes>,
 }
 
-/// Rebuilds the leases from their stored ids and TTLs. Finds each lease's attached keys in `index`.
-pub fn rebuild(stored: Vec<(LeaseId, i64)>, index: &CountedTree<Versions>) -> BTreeMap<LeaseId, Lease> {
-    let mut leases: BTreeMap<LeaseId, Lease> =
-        stored.into_iter().map(|(id, ttl)| (id, Lease { ttl, keys: BTreeSet::new() })).collect();
-    if !leases.is_empty() {
-        index.ascend(&[], Only::Live, &mut |key, versions| {
-            let id = versions.head().map_or(0, |head| head.lease);
-            if id != 0
-                && let Some(lease) = leases.get_mut(&id)
-            {
-                lease.keys.insert(key.into());
-            }
-            true
-        });
-    }
-    leases
-}
-
 impl<S: Storage> State<S> {
+    /// Rebuilds the leases from their stored ids and TTLs. Finds each lease's attached keys in the index.
+    pub(super) fn rebuild_leases(&mut self, stored: Vec<(LeaseId, i64)>) {
+        let mut leases: BTreeMap<LeaseId, Lease> =
+            stored.into_iter().map(|(id, ttl)| (id, Lease { ttl, keys: BTreeSet::new() })).collect();
+        if !leases.is_empty() {
+            self.each_live(Span::ALL, |key, head| {
+                if head.lease != 0
+                    && let Some(lease) = leases.get_mut(&head.lease)
+                {
+                    lease.keys.insert(key.into());
+                }
+                true
+            });
+        }
+        self.leases = leases;
+    }
+
     /// Returns a lease, if it exists.
     pub fn lease(&self, id: LeaseId) -> Option<LeaseView> {
         let lease = self.leases.get(&id)?;

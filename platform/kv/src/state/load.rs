@@ -8,17 +8,18 @@
 
 use alloc::vec::Vec;
 
-use super::{State, lease};
+use super::State;
 use crate::Error;
 use crate::auth::Auth;
 use crate::checksum::Checksum;
+use crate::index::{Index, MemoryIndex};
 use crate::load::{Load, Loaded};
 use crate::outcome::Outcome;
 use crate::record::{Record, Revision};
 use crate::state::compact::Compaction;
 use crate::storage::Storage;
-use crate::tree::{CountedTree, Only};
-use crate::versions::{Version, Versions};
+use crate::tree::Only;
+use crate::versions::Version;
 
 /// The revision of an empty store.
 pub const EMPTY: i64 = 1;
@@ -26,14 +27,14 @@ pub const EMPTY: i64 = 1;
 /// The progress of an unfinished load of a snapshot.
 #[derive(Clone, Debug)]
 pub struct Loading {
-    pub index: CountedTree<Versions>,
+    pub index: MemoryIndex,
     last: Revision,
     checksum: Checksum,
 }
 
 impl Default for Loading {
     fn default() -> Self {
-        Loading { index: CountedTree::new(), last: Revision::default(), checksum: Checksum::default() }
+        Loading { index: MemoryIndex::new(), last: Revision::default(), checksum: Checksum::default() }
     }
 }
 
@@ -108,12 +109,13 @@ impl<S: Storage> State<S> {
         if !is_sound {
             return Err(Error::LoadInterrupted);
         }
-        self.index = self.loading.take().unwrap_or_default().index;
+        self.index = Index::Memory(self.loading.take().unwrap_or_default().index);
         loaded.leases.iter().for_each(|(id, ttl)| self.storage.put_lease(*id, *ttl));
-        self.leases = lease::rebuild(loaded.leases.clone(), &self.index);
+        self.rebuild_leases(loaded.leases.clone());
         self.meta.revision = revision;
         self.meta.compact_revision = compact_revision;
         self.meta.finished_compaction = finished_compaction;
+        self.removed_through = compact_revision;
         self.meta.auth = self.auth_after_load(&loaded.auth).into();
         self.compaction = Compaction::pending(&self.meta);
         Ok(())

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::State;
 use crate::Error;
 use crate::command::KeyRange;
+use crate::index::Direction;
 use crate::record::{Event, Record, Revision};
 use crate::span::Span;
 use crate::storage::Storage;
@@ -93,7 +94,8 @@ impl<S: Storage> State<S> {
     }
 
     /// Like [`State::walk`], but reads only the changes of a range with few keys, through the index. Returns
-    /// `None` if the range has many keys, or `stretch` is so short that scanning it is cheaper.
+    /// `None` if the range has many keys, if `stretch` is so short that scanning it is cheaper, or if the
+    /// index is paged.
     pub(crate) fn walk_narrow(
         &self,
         span: Span<'_>,
@@ -121,7 +123,7 @@ impl<S: Storage> State<S> {
         let mut places = Vec::new();
         let mut keys = 0;
         let few = NARROW.min(usize::try_from(stretch.to - stretch.from).unwrap_or(0) + 1);
-        self.each_key(span, Only::Any, false, &mut |_, versions| {
+        self.index.in_memory()?.each(span, Only::Any, Direction::Ascending, &mut |_, versions| {
             keys += 1;
             if keys > few {
                 return false;

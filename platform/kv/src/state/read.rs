@@ -1,6 +1,6 @@
 //! Reads of key ranges (`docs/etcd/reference.md`, Range).
 //!
-//! For a read at the newest revision, the in-memory index has everything but the values. Filtering and
+//! For a read at the newest revision, the index has everything but the values. Filtering and
 //! sorting need no record from the storage, unless the sort is by value. At any revision, the index counts
 //! the keys of a range without visiting them all. A read with a limit fetches only the records that it
 //! returns, in one batch.
@@ -15,13 +15,13 @@ use core::cmp::Ordering;
 use super::State;
 use crate::Error;
 use crate::command::{KeyRange, Range, SortOrder, SortTarget};
+use crate::index::{Direction, Found};
 use crate::meter::{Meter, unmetered};
 use crate::outcome::RangeOutcome;
 use crate::record::{KeyValue, Record, Revision};
 use crate::span::{End, Span};
 use crate::storage::Storage;
-use crate::tree::{Only, Visit, Weigh};
-use crate::versions::{Head, LATEST, Versions};
+use crate::versions::{Head, LATEST};
 
 /// The memory that a read takes for each key that it finds, beside the bytes of the key and the value.
 const HIT_BYTES: usize = size_of::<RangeHit>() + 2 * size_of::<KeyValue>();
@@ -73,7 +73,7 @@ impl<S: Storage> State<S> {
 
     /// Returns the number of live keys in a range at the newest revision.
     pub fn count(&self, range: &KeyRange) -> u64 {
-        self.count_at(Span::from(range), LATEST) as u64
+        self.index.count(&self.storage, Span::from(range), LATEST) as u64
     }
 
     /// Returns the record of `key` at `revision`, if the key was live then and the revision is not compacted.
@@ -81,17 +81,19 @@ impl<S: Storage> State<S> {
         if revision < self.meta.compact_revision {
             return None;
         }
-        let version = self.index.get(key)?.at(revision)?;
-        (!version.is_tombstone()).then(|| self.record(version.revision()))
+        self.index.find_live(&self.storage, key, revision).map(|found| self.record(found.version.revision()))
     }
 
     /// Visits the keys that begin with `prefix` and were live at `revision`, ascending from `from` on, until
     /// `visit` returns false. Unlike [`State::range`] it counts nothing and reads no record. The revision
     /// must not be compacted.
     pub fn scan_keys(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool) {
-        self.index.ascend(from.max(prefix), Only::MaybeLiveAt(revision), &mut |key, versions| {
-            key.starts_with(prefix) && (!versions.was_live(revision) || visit(key))
-        });
+        let end = prefix
+            .iter()
+            .rposition(|byte| *byte < u8::MAX)
+            .map(|at| [&prefix[..at], &[prefix[at] + 1]].concat());
+        let span = Span { start: from.max(prefix), end: end.as_deref().map_or(End::Open, End::Before) };
+        self.index.scan(&self.storage, (span, Direction::Ascending), revision, &mut |key, _| visit(key));
     }
 
     /// Executes `query` at revision `at`, which must be [`LATEST`], or neither compacted nor in the future.
@@ -102,7 +104,7 @@ impl<S: Storage> State<S> {
             let outcome = self.read_one(query, at);
             return outcome.kvs.iter().all(|kv| meter.take(HIT_BYTES + bytes_of(kv), 0)).then_some(outcome);
         }
-        let count = self.count_at(span, at) as i64;
+        let count = self.index.count(&self.storage, span, at) as i64;
         if query.count_only || count == 0 {
             return Some(RangeOutcome { kvs: Vec::new(), more: false, count });
         }
@@ -121,20 +123,11 @@ impl<S: Storage> State<S> {
     /// Executes a query for a single key, with one lookup in the index.
     fn read_one(&self, query: &Range, at: i64) -> RangeOutcome {
         let key = &query.range.key;
-        let hit = self.index.get(key).and_then(|versions| RangeHit::of(query, key, versions, at));
+        let hit = self.index.find_live(&self.storage, key, at).map(|found| RangeHit::of(query, key, found));
         let Some(mut hit) = hit else { return RangeOutcome::default() };
         let is_wanted = !query.count_only && Filters::of(query).admit(self, &mut hit);
         let kvs = if is_wanted { [self.materialise(hit, query.keys_only)].into() } else { Vec::new() };
         RangeOutcome { kvs, more: false, count: 1 }
-    }
-
-    /// Returns the number of keys in a range that were live at revision `at`.
-    fn count_at(&self, span: Span<'_>, at: i64) -> usize {
-        match span.end {
-            End::Single => usize::from(self.index.get(span.start).is_some_and(|key| key.was_live(at))),
-            End::Before(end) => self.index.count(span.start, Some(end), at),
-            End::Open => self.index.count(span.start, None, at),
-        }
     }
 
     /// Collects the records that match a query, in key order. That order is descending only if the query
@@ -151,13 +144,15 @@ impl<S: Storage> State<S> {
             Ok(limit) if limit > 0 && early => limit.saturating_add(1),
             _ => usize::MAX,
         };
-        let descend = by_key && query.sort_order == SortOrder::Descend;
+        let direction = match query.sort_order {
+            SortOrder::Descend if by_key => Direction::Descending,
+            _ => Direction::Ascending,
+        };
         let mut found = Vec::new();
         let mut has_room = true;
-        self.each_key(Span::from(&query.range), Only::MaybeLiveAt(at), descend, &mut |key, versions| {
-            if let Some(mut hit) = RangeHit::of(query, key, versions, at)
-                && filters.admit(self, &mut hit)
-            {
+        self.index.scan(&self.storage, (Span::from(&query.range), direction), at, &mut |key, version| {
+            let mut hit = RangeHit::of(query, key, version);
+            if filters.admit(self, &mut hit) {
                 let bytes = HIT_BYTES
                     + hit.key.as_ref().map_or(0, Bytes::len)
                     + hit.record.as_ref().map_or(0, bytes_of);
@@ -255,40 +250,10 @@ impl<S: Storage> State<S> {
         kv
     }
 
-    /// Visits the keys of a range, in order, until `visit` returns false.
-    pub(super) fn each_key(
-        &self,
-        span: Span<'_>,
-        only: Only,
-        descend: bool,
-        visit: &mut Visit<'_, Versions>,
-    ) {
-        if span.is_empty() {
-            return;
-        }
-        match (span.end, descend) {
-            (End::Single, _) => {
-                if let Some(versions) = self.index.get(span.start)
-                    && only.admits(versions.weight())
-                {
-                    visit(span.start, versions);
-                }
-            }
-            (_, false) => self
-                .index
-                .ascend(span.start, only, &mut |key, versions| span.contains(key) && visit(key, versions)),
-            (end, true) => {
-                let before = if let End::Before(end) = end { Some(end) } else { None };
-                self.index
-                    .descend(before, only, &mut |key, versions| span.contains(key) && visit(key, versions));
-            }
-        }
-    }
-
     /// Visits the live keys of a range, ascending, until `visit` returns false.
     pub(super) fn each_live(&self, span: Span<'_>, mut visit: impl FnMut(&[u8], Head) -> bool) {
-        self.each_key(span, Only::Live, false, &mut |key, versions| {
-            versions.head().is_none_or(|head| visit(key, head))
+        self.index.scan(&self.storage, (span, Direction::Ascending), LATEST, &mut |key, found| {
+            found.head.is_none_or(|head| visit(key, head))
         });
     }
 }
@@ -298,12 +263,9 @@ fn bytes_of(kv: &KeyValue) -> usize {
 }
 
 impl RangeHit {
-    /// Creates the `RangeHit` for `key`. Returns `None` if the key did not exist at revision `at`.
-    fn of(query: &Range, key: &[u8], versions: &Versions, at: i64) -> Option<Self> {
-        let revision = versions.at(at).filter(|version| !version.is_tombstone())?.revision();
-        let head = versions.head().filter(|head| head.revision == revision);
+    fn of(query: &Range, key: &[u8], Found { version, head }: Found) -> Self {
         let key = (query.keys_only && head.is_some()).then(|| Bytes::copy_from_slice(key));
-        Some(RangeHit { key, revision, head, record: None })
+        RangeHit { key, revision: version.revision(), head, record: None }
     }
 }
 

@@ -10,7 +10,7 @@ use crate::command::{DeleteRange, Put};
 use crate::record::{Event, KeyValue, Record, Revision};
 use crate::span::Span;
 use crate::storage::Storage;
-use crate::versions::Head;
+use crate::versions::{Head, LATEST};
 
 /// Collects the changes that one command makes while it is executed. They all get the same main revision (the
 /// revision that clients see).
@@ -62,19 +62,19 @@ impl<S: Storage> State<S> {
 
     /// Returns the newest record of a key, without its value. Returns `None` if the key does not exist now.
     pub(super) fn head(&self, key: &[u8]) -> Option<Head> {
-        self.index.get(key)?.head()
+        self.index.find(&self.storage, key, LATEST)?.head
     }
 
     /// Writes one key, after all checks. Returns the previous record if requested.
     pub(super) fn put(&mut self, put: &Put, change: &mut Change) -> Option<KeyValue> {
         let revision = change.next();
-        let (before, after) = self.index.upsert(&put.key, |versions| {
-            let before = versions.head();
+        let next = |before: Option<Head>| {
             let (create, version) = before.map_or((revision.main, 1), |head| (head.create, head.version + 1));
             let lease = if put.ignore_lease { before.map_or(0, |head| head.lease) } else { put.lease };
-            versions.put(revision, create, version, lease);
-            (before, Head { revision, create, version, lease })
-        });
+            Head { revision, create, version, lease }
+        };
+        let before = self.index.append(&mut self.storage, &put.key, revision, |before| Some(next(before)));
+        let after = next(before);
         let previous = match before {
             Some(head) if put.prev_kv || put.ignore_value => Some(self.record(head.revision)),
             _ => None,
@@ -117,12 +117,8 @@ impl<S: Storage> State<S> {
     /// Deletes a live key.
     pub(super) fn delete(&mut self, key: Bytes, change: &mut Change) {
         let revision = change.next();
-        let before = self.index.change(&key, |versions| {
-            let before = versions.head();
-            versions.delete(revision);
-            before
-        });
-        let lease = before.flatten().map_or(0, |head| head.lease);
+        let before = self.index.append(&mut self.storage, &key, revision, |_| None);
+        let lease = before.map_or(0, |head| head.lease);
         self.move_lease(&key, lease, 0);
         self.log(change, Record::Tombstone { key });
     }

@@ -12,7 +12,15 @@ impl Weigh for Weight {
     fn weight(&self) -> Weight {
         *self
     }
+}
 
+impl CountedTree<Weight> {
+    fn count(&self, from: &[u8], before: Option<&[u8]>, main: i64) -> usize {
+        self.count_by(from, before, main, &|value| usize::from(value.was_live(main)))
+    }
+}
+
+impl Weight {
     fn was_live(&self, main: i64) -> bool {
         ASKED.set(ASKED.get() + 1);
         (self.live == 1) == (self.settled <= main)
@@ -87,7 +95,7 @@ fn compare(tree: &Tree, model: &Model, from: &[u8], before: &[u8], main: i64) {
     let live = || above().filter(|(_, value)| value.was_live(main));
     assert_eq!(tree.count(from, None, main), live().count());
     assert_eq!(tree.count(from, Some(before), main), live().filter(|(key, _)| key[..] < *before).count());
-    for only in [Only::Any, Only::Live, Only::MaybeLiveAt(main), Only::Stale] {
+    for only in [Only::Any, Only::MaybeLiveAt(i64::MAX), Only::MaybeLiveAt(main), Only::Stale] {
         let expected = above().chain(model.range(..before.to_vec()).rev()).chain(model.iter().rev());
         let mut expected = expected.filter(|(_, value)| only.admits(**value));
         let mut visit = |key: &[u8], value: &Weight| {

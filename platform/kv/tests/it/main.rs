@@ -2,6 +2,7 @@
 
 mod applications;
 mod auth;
+mod catch_up;
 mod client;
 mod common;
 mod compaction;
@@ -11,6 +12,7 @@ mod event_log;
 mod load;
 mod members;
 mod model;
+mod pages;
 mod promises;
 mod recorded;
 mod recorded_watch;

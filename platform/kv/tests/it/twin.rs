@@ -12,6 +12,8 @@ enum Step {
     /// The host runs a step of physical compaction, which removes compacted records from the storage.
     Compact(usize),
     Restart,
+    /// The host moves the index into pages.
+    Page,
     Read(Range),
 }
 
@@ -20,15 +22,18 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         12 => random::command().prop_map(Step::Command),
         3 => (1..6usize).prop_map(Step::Compact),
         1 => Just(Step::Restart),
+        2 => Just(Step::Page),
         6 => random::range().prop_map(Step::Read),
     ];
     prop::collection::vec(step, 1..60)
 }
 
-/// The states of two members that run physical compaction at different rates, and the model.
+/// The states of two members that run physical compaction at different rates, of one that pages its index,
+/// and the model.
 struct Members {
     brisk: State<MemoryStorage>,
     idle: State<MemoryStorage>,
+    paged: State<MemoryStorage>,
     model: Model,
     index: u64,
 }
@@ -36,18 +41,26 @@ struct Members {
 impl Members {
     fn new() -> Self {
         let fresh = || State::restore(MemoryStorage::new());
-        Members { brisk: fresh(), idle: fresh(), model: Model::new(), index: 0 }
+        Members { brisk: fresh(), idle: fresh(), paged: fresh(), model: Model::new(), index: 0 }
     }
 
     fn step(&mut self, step: &Step) {
         match step {
             Step::Command(command) => self.command(command),
-            Step::Compact(budget) => drop(self.brisk.compact_step(*budget)),
-            Step::Restart => self.brisk = State::restore(self.brisk.storage().clone()),
+            Step::Compact(budget) => {
+                _ = [&mut self.brisk, &mut self.paged].map(|it| it.compact_step(*budget));
+            }
+            Step::Restart => {
+                for state in [&mut self.brisk, &mut self.paged] {
+                    *state = State::restore(state.storage().clone());
+                }
+            }
+            Step::Page => _ = self.paged.page_index(),
             Step::Read(range) => {
                 let expected = self.model.range(range);
                 assert_eq!(self.brisk.range(range), expected, "{range:?}");
                 assert_eq!(self.idle.range(range), expected, "{range:?}");
+                assert_eq!(self.paged.range(range), expected, "{range:?}");
             }
         }
     }
@@ -68,19 +81,21 @@ impl Members {
         let ballot = (1, 2);
         assert_eq!(self.brisk.apply(self.index, ballot, command), expected, "{command:?}");
         assert_eq!(self.idle.apply(self.index, ballot, command), expected, "{command:?}");
+        assert_eq!(self.paged.apply(self.index, ballot, command), expected, "{command:?}");
         assert_eq!(self.brisk.storage().meta(), *self.brisk.meta());
         assert_eq!(self.brisk.meta().applied_index, self.index);
     }
 
     fn compare(&self, probe: &KeyRange, reads: &[Range]) {
-        let Members { brisk, idle, model, .. } = self;
-        assert_eq!(brisk.digest(), idle.digest());
+        let Members { brisk, idle, paged, model, .. } = self;
+        assert_eq!([brisk.digest(), paged.digest()], [idle.digest(); 2]);
         for range in reads {
             let expected = model.range(range);
             assert_eq!(brisk.range(range), expected, "{range:?}");
             assert_eq!(idle.range(range), expected, "{range:?}");
+            assert_eq!(paged.range(range), expected, "{range:?}");
         }
-        for state in [brisk, idle] {
+        for state in [brisk, idle, paged] {
             assert_eq!(state.check(), Ok(()));
             compare_hashes(state, model);
             compare_leases(state, model);
@@ -160,10 +175,12 @@ proptest! {
         // identical storage.
         while members.brisk.compact_step(2) {}
         members.compare(&probe, &reads);
-        while members.idle.compact_step(1000) {}
+        while members.idle.compact_step(1000) | members.paged.compact_step(1) {}
         members.compare(&probe, &reads);
         prop_assert_eq!(members.brisk.storage(), members.idle.storage());
         prop_assert_eq!(members.brisk.index_len(), members.idle.index_len());
+        prop_assert_eq!(members.paged.index_len(), members.idle.index_len());
+        prop_assert_eq!(members.paged.storage().size(), members.idle.storage().size());
         let kept = members.model.kept();
         let mut stored = Vec::new();
         members.idle.storage().scan(Revision::default(), &mut |revision, record| {

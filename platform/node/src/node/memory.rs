@@ -1,15 +1,24 @@
 //! The accounts in which a member counts memory, for its status and metrics.
 
+use std::sync::Arc;
+
 use parking_lot::Mutex;
 use quorate_budget::{Account, Share, Usage};
 use quorate_config::Config;
+use quorate_storage::PageCache;
 
 use super::NodeContext;
+
+/// The cache for the pages of indexes gets this part of the memory limit, up to a maximum. More would gain
+/// little, because the operating system caches the files, too.
+const PAGE_CACHE_DIVISOR: u64 = 50;
+const MAX_PAGE_CACHE_BYTES: u64 = 64 << 20;
 
 pub struct Accounts {
     /// The changes of all groups that no checkpoint has saved yet.
     pub unsaved: Account,
     pub indexes: Account,
+    pub page_cache: Arc<PageCache>,
     named: Mutex<Vec<(&'static str, Account)>>,
 }
 
@@ -19,7 +28,8 @@ impl Accounts {
         let unsaved = Account::root(limit.bytes_for(Share::UnsavedChanges));
         let indexes = Account::root(config.index_memory.unwrap_or(limit.index_bytes()) as usize);
         let named = vec![("unsaved_bytes", unsaved.clone()), ("index_bytes", indexes.clone())];
-        Accounts { named: named.into(), unsaved, indexes }
+        let page_cache = PageCache::new((limit.0 / PAGE_CACHE_DIVISOR).min(MAX_PAGE_CACHE_BYTES) as usize);
+        Accounts { named: named.into(), unsaved, indexes, page_cache: page_cache.into() }
     }
 
     /// Creates an account that the status and the metrics show under this name.

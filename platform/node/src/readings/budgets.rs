@@ -10,7 +10,13 @@ use crate::node::metrics::family::{Family, Value, one};
 
 pub fn families(node: &NodeContext) -> Vec<Family> {
     let descriptors = &node.descriptors;
+    let cache = &node.accounts.page_cache;
     let mut budgets = vec![
+        // The status leaves this out, because it would warn of a full cache.
+        (
+            "index_cache_bytes",
+            Usage { used: cache.used_bytes(), limit: cache.limit_bytes(), refusals: 0, evictions: 0 },
+        ),
         ("monitor_connections", descriptors.monitors.usage()),
         ("replica_descriptors", descriptors.of_groups()),
         ("replica_threads", node.pools.usage()),

@@ -4,16 +4,19 @@
 //! pool (see [`combiner`](crate::node::combiner)). Either way, the entries are decoded without a lock. They
 //! are then applied under the state's write lock, a few at a time, so that readers are not stalled. The
 //! machine handles all its other inputs under the read lock. The outputs are carried out without a lock.
+//!
+//! If the index is paged, applying reads from the disk. All batches then go to the pool, which fetches their
+//! pages before it takes the write lock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard, RwLock};
-use quorate_group::machine::{Input, Output, UnknownEntry, decode};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard};
+use quorate_group::machine::{Content, Decoded, Input, Output, UnknownEntry, decode};
 use quorate_group::{GroupId, Kind, Machine, Now, Replicated};
-use quorate_kv::State;
+use quorate_kv::{Position, State};
 use quorate_protocol::{Entry, NodeId};
 use quorate_storage::{Image, StorageError, Store};
 use quorate_wire::{PeerRequest, PeerResponse};
@@ -39,6 +42,7 @@ const MAX_APPLIED_INLINE: usize = 64;
 const MAX_INLINE_WAIT: Duration = Duration::from_millis(1);
 
 type StateOf<H> = <<H as KindHost>::Kind as Kind>::State;
+type CommandOf<H> = <<H as KindHost>::Kind as Kind>::Command;
 type InputOf<H> = <<H as KindHost>::Kind as Kind>::Input;
 type OutputOf<H> = <<H as KindHost>::Kind as Kind>::Output;
 
@@ -53,6 +57,10 @@ pub trait KindHost: Sized + Send + Sync + 'static {
     /// Whether to shrink the state file when a compaction leaves it nearly empty. Shrinking makes clients
     /// wait for a few fsyncs.
     const SHRINKS_FILE: bool = false;
+
+    /// Whether a large index moves into the state file. Replicas then also catch up with incremental
+    /// snapshots, so the kind must keep all its state in the store.
+    const CAN_PAGE_INDEX: bool = false;
 
     const CHECKPOINTS: Schedule = Schedule::DEFAULT;
 
@@ -70,6 +78,9 @@ pub trait KindHost: Sized + Send + Sync + 'static {
 
     /// Encodes a command that changes nothing.
     fn encode_noop(&self, origin: Origin) -> Bytes;
+
+    /// Reads what a command will need from a paged index, so that it is cached when the command is applied.
+    fn prefetch(_state: &StateOf<Self>, _command: &CommandOf<Self>) {}
 
     /// Called after entries were applied, while the state is still locked, so before any other thread can see
     /// their effects.
@@ -153,6 +164,7 @@ impl<H: KindHost> Running<H> {
         let entries = if let Queued::Any(ApplyInput::Entries(entries)) = &input { entries.len() } else { 0 };
         let may_write = entries > 0 || self.has_deferred.load(Ordering::Relaxed);
         let is_slow = entries > MAX_APPLIED_INLINE
+            || may_write && self.host.replica().is_index_paged.load(Ordering::Relaxed)
             || state.is_locked_exclusive()
             || may_write && state.is_locked() && state.try_write_for(MAX_INLINE_WAIT).is_none();
         self.has_deferred.store(is_slow, Ordering::Relaxed);
@@ -194,7 +206,15 @@ impl<H: KindHost> AnyMachine for Running<H> {
     }
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {
-        if self.host.replica().has_failed() { PeerResponse::Unsupported } else { self.host.answer(request) }
+        match request {
+            _ if self.host.replica().has_failed() => PeerResponse::Unsupported,
+            PeerRequest::Position if H::CAN_PAGE_INDEX => {
+                let Position { applied_index, revision } =
+                    Position::of(self.host.state().read().store().meta());
+                PeerResponse::Position { applied_index, revision }
+            }
+            request => self.host.answer(request),
+        }
     }
 
     fn undecided_groups(&self) -> Vec<GroupId> {
@@ -210,6 +230,22 @@ impl<H: KindHost> AnyMachine for Running<H> {
 
     fn shrinks_file(&self) -> bool {
         H::SHRINKS_FILE
+    }
+
+    fn can_page_index(&self) -> bool {
+        H::CAN_PAGE_INDEX
+    }
+
+    fn move_index_to_file(&self) -> bool {
+        let replica = self.host.replica();
+        let state = self.host.state().upgradable_read();
+        let Ok(Some(prepared)) = replica.contain(|| state.store().prepare_paging()) else { return false };
+        let mut state = RwLockUpgradableReadGuard::upgrade(state);
+        let former = replica.contain(|| state.store_mut().finish_paging(prepared));
+        replica.count_memory(state.store());
+        // The former index is freed after the lock is released.
+        drop(state);
+        former.is_ok()
     }
 
     fn fail_requests(&self) {
@@ -263,12 +299,13 @@ impl<H: KindHost> Applier<H> {
                 self.step(Input::Dropped(proposals));
             }
             ApplyInput::Ticks(count) => (0..count).for_each(|_| self.step(Input::Tick)),
-            // The orderer waits on `done`, and also continues when `done` is dropped. So a failure must raise
-            // the stop signal here, before the orderer can continue.
-            ApplyInput::Install(image, done) => match self.install(&image) {
-                Ok(()) => _ = done.send(()),
-                Err(error) => self.host.replica().node.stop_signal.fail(error.to_string()),
-            },
+            // The orderer waits on `done`, and also continues when `done` is dropped. After a failure,
+            // `install` has raised the stop signal by then.
+            ApplyInput::Install(image, done) => {
+                if self.install(&image).is_ok() {
+                    _ = done.send(());
+                }
+            }
             ApplyInput::Checkpoint(done) => match checkpoint(self.host.replica()) {
                 Ok(_) => _ = done.send(()),
                 Err(_) if self.host.replica().has_failed() => {}
@@ -313,6 +350,7 @@ impl<H: KindHost> Applier<H> {
                 let Ok(decoded) = decoded else { return Ok(()) };
                 slice.push(decoded?);
             }
+            self.prefetch(&slice);
             let mut state = self.host.state().write();
             let mut machine = self.host.machine().lock();
             let now = self.now();
@@ -338,6 +376,17 @@ impl<H: KindHost> Applier<H> {
             self.measure(begun, count);
         }
         Ok(())
+    }
+
+    fn prefetch(&self, entries: &[Decoded<CommandOf<H>>]) {
+        let replica = self.host.replica();
+        if replica.is_index_paged.load(Ordering::Relaxed) {
+            for entry in entries {
+                if let Content::Command(command) = &entry.content {
+                    _ = replica.contain(|| H::prefetch(&self.host.state().read(), command));
+                }
+            }
+        }
     }
 
     fn measure(&self, begun: Instant, entries: usize) {
@@ -369,17 +418,42 @@ impl<H: KindHost> Applier<H> {
 
     fn install(&mut self, image: &Image) -> Result<(), StorageError> {
         let (replica, index) = (self.host.replica(), image.meta.applied_index);
-        let (files, no_checkpoint) = (&replica.files, replica.files_lock.lock());
-        let new = files.restore(State::restore(Store::install(&files.directory, image, &files.options)?))?;
+        let no_checkpoint = replica.files_lock.lock();
+        let installed = if image.base.is_some() { self.catch_up(image) } else { self.replace_state(image) };
+        // No checkpoint may follow a failure, so the signal is raised while the lock is still held.
+        installed.inspect_err(|error| replica.node.stop_signal.fail(error.to_string()))?;
+        drop(no_checkpoint);
+        replica.set_applied(index);
+        tracing::info!(index, after_revision = image.base, "a snapshot from the leader is installed");
+        self.step(Input::Restored);
+        Ok(())
+    }
+
+    fn replace_state(&self, image: &Image) -> Result<(), StorageError> {
+        let replica = self.host.replica();
+        let files = &self.host.replica().files;
+        let mut store = Store::install(&files.directory, image, &files.options)?;
+        store.set_page_cache(&replica.node.accounts.page_cache);
+        let new = files.restore(State::restore(store))?;
         let mut state = self.host.state().write();
         let old = std::mem::replace(&mut *state, new);
         self.host.on_installed(&state);
         replica.count_memory(state.store());
         // The old state, with its file, is freed after the lock is released.
-        drop((state, old, no_checkpoint));
-        replica.set_applied(index);
-        tracing::info!(index, "a snapshot from the leader is installed");
-        self.step(Input::Restored);
+        drop((state, old));
+        Ok(())
+    }
+
+    fn catch_up(&self, image: &Image) -> Result<(), StorageError> {
+        let replica = self.host.replica();
+        let mut lock = |work: &mut dyn FnMut(&mut State<Store>)| {
+            let mut state = self.host.state().write();
+            work(state.store_mut());
+            replica.count_memory(state.store());
+            RwLockWriteGuard::unlock_fair(state);
+        };
+        image.apply_to(&mut lock, &replica.files.options)?;
+        self.host.on_installed(&self.host.state().read());
         Ok(())
     }
 }

@@ -5,9 +5,12 @@
 //! complete. The state is not locked while the file is written. It is locked while the file is shrunk, which
 //! happens only if the file is nearly empty. Once a checkpoint is durable, the log entries that it covers may
 //! be discarded.
+//!
+//! The task also moves a large index [into the file](super::paging), and verifies such a file after a start.
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_kv::{Meta, Size, State, Storage};
@@ -16,6 +19,7 @@ use quorate_storage::{StorageError, Store};
 
 use super::Replica;
 use super::handles::AnyMachine;
+use super::paging::CompactionDelay;
 
 /// The conditions under which a checkpoint is due. Each kind of group has its own.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +48,9 @@ const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 /// state's lock.
 const COMPACT_STEP: usize = 500;
 
+/// A file that was opened without verification is verified at this many bytes per `CHECK_INTERVAL`.
+const VERIFY_STEP_BYTES: u64 = 2 << 20;
+
 /// A group's state file is shrunk only if it has at most this many bytes in use, because the group's clients
 /// wait while it is shrunk. A larger file just reuses its free space.
 const MAX_SHRUNK_BYTES: u64 = 4 << 20;
@@ -55,7 +62,7 @@ const MIN_UNUSED_BYTES: u64 = 8 << 20;
 /// complete.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Progress {
-    applied: u64,
+    pub(super) applied: u64,
     compacted: i64,
 }
 
@@ -77,13 +84,17 @@ impl Replica {
         let compacted = store.meta().finished_compaction;
         let stuck_bytes = if compacted == store.revision() { store.deleted_index_bytes() } else { 0 };
         self.index.set(bytes, compacted, stuck_bytes);
+        self.is_index_paged.store(store.is_index_paged(), Ordering::Relaxed);
         self.unsaved.set(store.storage().unsaved_bytes())
     }
 }
 
 /// Starts the replica's checkpoint task.
 pub fn start(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>) {
-    machine.read(|store| replica.count_memory(store));
+    machine.write(false, |store| {
+        store.storage_mut().set_page_cache(&replica.node.accounts.page_cache);
+        replica.count_memory(store);
+    });
     let saved = machine.read(Progress::of);
     let mut checkpointer = Checkpointer {
         replica: Arc::clone(replica),
@@ -92,6 +103,7 @@ pub fn start(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>) {
         saved_at: Instant::now(),
         seen: saved,
         is_polling: false,
+        delay: CompactionDelay::default(),
     };
     let meter = Arc::clone(&replica.meter);
     replica
@@ -109,12 +121,32 @@ struct Checkpointer {
     /// True while the task checks the state every `CHECK_INTERVAL`. False once the state has stopped
     /// changing; the next applied entry then wakes the task.
     is_polling: bool,
+    delay: CompactionDelay,
 }
 
 impl Checkpointer {
+    /// Returns the delay until the next call, or `None` if nothing is left to do.
+    fn turn(&mut self) -> Option<Duration> {
+        let delay = self.save();
+        // A failed replica is verified, too, because damage may be the cause.
+        let is_verifying = self.replica.is_index_paged.load(Ordering::Relaxed)
+            && !self.replica.is_stopping()
+            && self.machine.read(|store| store.storage().verifier()).step(VERIFY_STEP_BYTES);
+        if is_verifying { Some(CHECK_INTERVAL) } else { delay }
+    }
+
+    /// Returns true if compacted records are kept for now, for the sake of a replica that is away.
+    fn delays_compaction(&mut self) -> bool {
+        let Checkpointer { replica, delay, .. } = self;
+        replica.is_index_paged.load(Ordering::Relaxed)
+            && delay.applies(replica.is_any_replica_away(), replica.node.now_ms())
+            && !replica.node.peers.detector().is_disk_full()
+    }
+
     /// Continues any compaction, and writes a checkpoint if one is due. Returns the delay until the next
     /// call, or `None` if everything is saved.
-    fn turn(&mut self) -> Option<Duration> {
+    fn save(&mut self) -> Option<Duration> {
+        let is_delayed = self.delays_compaction();
         let Checkpointer { replica, machine, .. } = self;
         if replica.is_stopping() || replica.has_failed() || replica.node.stop_signal.has_failed() {
             return None;
@@ -126,7 +158,8 @@ impl Checkpointer {
         }
         let schedule = machine.checkpoints();
         let is_compacting = machine.read(|store| store.meta().finished_compaction < store.compact_revision());
-        let has_more = is_compacting && continue_compaction(replica, machine);
+        let has_more = is_compacting && !is_delayed && continue_compaction(replica, machine);
+        let has_paged = page_if_large(replica, machine);
         let (progress, bytes) = machine.read(|store| (Progress::of(store), store.storage().pending_bytes()));
         let has_changed = std::mem::replace(&mut self.seen, progress) != progress;
         let has_compacted = progress.compacted != self.saved.compacted;
@@ -135,7 +168,8 @@ impl Checkpointer {
             || remaining.is_zero()
             || replica.unsaved_log.is_due()
             || has_compacted && schedule.follows_compactions;
-        if progress != self.saved && is_due {
+        // Pages change without any progress, when the index moves and during a compaction.
+        if progress != self.saved && is_due || has_paged || has_more && bytes >= schedule.max_pending_bytes {
             let applied = checkpoint(replica).ok()?;
             self.saved = Progress { applied, ..progress };
             self.saved_at = Instant::now();
@@ -144,7 +178,8 @@ impl Checkpointer {
             }
         } else if !has_changed && !has_more {
             self.is_polling = false;
-            return (progress != self.saved).then_some(remaining.min(QUIET_INTERVAL));
+            let saving = (progress != self.saved).then_some(remaining.min(QUIET_INTERVAL));
+            return saving.or(is_delayed.then_some(QUIET_INTERVAL));
         }
         Some(CHECK_INTERVAL)
     }
@@ -153,12 +188,37 @@ impl Checkpointer {
 /// Runs several steps of a compaction, and releases the state's lock between them. Returns true if the
 /// compaction is not finished yet.
 fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool {
-    let has_more = (0..100).all(|_| {
+    let mut has_more = true;
+    let max_pending_bytes = machine.checkpoints().max_pending_bytes;
+    for _ in 0..100 {
         std::thread::yield_now();
-        machine.write(false, |store| replica.contain(|| store.compact_step(COMPACT_STEP)) == Ok(true))
-    });
+        let has_room = machine.write(false, |store| {
+            has_more = replica.contain(|| store.compact_step(COMPACT_STEP)) == Ok(true);
+            !store.is_index_paged() || {
+                replica.count_memory(store);
+                store.storage().pending_bytes() < max_pending_bytes
+            }
+        });
+        if !has_more || !has_room {
+            break;
+        }
+    }
     replica.changed.notify_waiters();
     has_more
+}
+
+/// Moves the index into the file if it is too large for the memory. Returns true if it has done so.
+fn page_if_large(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool {
+    let is_in_memory = !replica.is_index_paged.load(Ordering::Relaxed);
+    let began = Instant::now();
+    let has_moved = machine.can_page_index()
+        && is_in_memory
+        && replica.is_index_too_large()
+        && machine.move_index_to_file();
+    if has_moved {
+        tracing::info!(group = replica.name(), taken = ?began.elapsed(), "the index has moved to the disk");
+    }
+    has_moved
 }
 
 fn shrink_if_nearly_empty(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
@@ -184,7 +244,8 @@ pub fn has_unsaved_changes(replica: &Replica) -> bool {
 /// Fails on a disk error, which also stops the member. Fails too if the member or the replica has failed.
 pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     let Some(machine) = replica.machine() else { return Ok(0) };
-    let (files, began) = (replica.files_lock.lock(), Instant::now());
+    let files = replica.files_lock.lock();
+    let began = Instant::now();
     // No checkpoint may be written after a failed one. A failed checkpoint raises the stop signal while it
     // still holds `files_lock`, so this check cannot miss the failure.
     let stop_signal = &replica.node.stop_signal;
@@ -213,7 +274,8 @@ pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
         .inspect_err(|error| stop_signal.fail(error.to_string()))?;
     *replica.checkpointed.lock() = Progress::of_meta(committed.meta());
     let retired = machine.write(false, |store| {
-        let (locked, retired) = (Instant::now(), store.storage_mut().finish_checkpoint(committed));
+        let locked = Instant::now();
+        let retired = store.storage_mut().finish_checkpoint(committed);
         held_up += replica.count_memory(store).unwrap_or_default() + locked.elapsed();
         replica.unsaved.set_progress(0, 1.0);
         retired

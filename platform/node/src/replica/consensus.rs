@@ -187,16 +187,14 @@ impl<C: Core> Driver<C> {
 
     /// Passes the orderer an input that is not merged into a batch.
     fn take(&mut self, input: Input<C::Message>) {
-        let (peers, id) = (&self.replica.node.peers, self.replica.id);
         match input {
             Input::Core(Event::Receive { from, .. }) => self.replica.view.set_heard(from, true),
             Input::Core(Event::LinkReset(peer)) => self.replica.view.set_heard(peer, false),
+            Input::Core(Event::SnapshotSent { to, ok: false }) => self.replica.abandon_catch_up(to),
             _ => {}
         }
         match input {
-            // Do not compact the log while a snapshot is being sent: the follower will need the
-            // entries after it.
-            Input::Core(Event::Compact(_)) if peers.is_sending_image(id) => {}
+            Input::Core(Event::Compact(_)) if self.replica.holds_log() => {}
             Input::Core(Event::SnapshotReady { to, .. }) => self.offer_image(to, input),
             _ => self.step(input),
         }

@@ -178,6 +178,12 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
         if C::carries_snapshot(&message) != Some(applied_id(&image.meta)) {
             return Err(io::Error::other("a snapshot came without its image"));
         }
+        if image.base.is_some()
+            && !(self.machine.can_page_index() && self.machine.read(|state| image.fits(state)))
+        {
+            image.discard().map_err(io::Error::other)?;
+            return Err(io::Error::other("an incremental snapshot does not continue this replica's state"));
+        }
         accept()?;
         let input = ConsensusInput::WithImage(Event::Receive { from, message }.into(), Box::new(image));
         // Process the snapshot on this thread, because installing it waits for the machine. Another thread

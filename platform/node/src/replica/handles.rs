@@ -96,6 +96,13 @@ pub trait AnyMachine: Send + Sync {
     /// [`KindHost::SHRINKS_FILE`](super::apply::KindHost::SHRINKS_FILE).
     fn shrinks_file(&self) -> bool;
 
+    /// See [`KindHost::CAN_PAGE_INDEX`](super::apply::KindHost::CAN_PAGE_INDEX).
+    fn can_page_index(&self) -> bool;
+
+    /// Moves the index into the state file, and returns true if it has moved. Meanwhile no entry is applied,
+    /// but reads go on.
+    fn move_index_to_file(&self) -> bool;
+
     fn checkpoints(&self) -> super::checkpoint::Schedule;
 }
 

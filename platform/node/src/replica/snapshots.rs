@@ -1,16 +1,21 @@
-//! Sends a follower a snapshot of the whole state.
+//! Sends a follower a snapshot of the state.
 //!
 //! When the log no longer has the entries that a follower needs, the leader writes a checkpoint and uses it
 //! as the snapshot. The snapshot travels over a separate connection, so that heartbeats are not delayed. The
 //! consensus core's message about the snapshot follows on that connection. The receiver accepts this message
 //! only if the whole snapshot has arrived.
+//!
+//! A state with a paged index is large, so the follower is first asked how far it has come. If possible, the
+//! snapshot is then incremental: it has only the records that the follower has missed.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_group::{applied_id, membership};
+use quorate_kv::{Position, State};
 use quorate_protocol::{LogId, Membership, NodeId};
-use quorate_storage::{ImageReader, StorageError};
+use quorate_storage::{ImageReader, StorageError, Store};
+use quorate_wire::{PeerRequest, PeerResponse};
 
 use super::Replica;
 use super::checkpoint::checkpoint;
@@ -24,10 +29,12 @@ const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Prepares a snapshot for a peer, on a new thread, and tells the core the last entry that the snapshot
 /// covers.
 pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId) {
-    let (asking, replica, machine) = (replica, Arc::clone(replica), Arc::clone(machine));
+    let asking = replica;
+    let replica = Arc::clone(replica);
+    let machine = Arc::clone(machine);
     let started = threads::spawn(move || {
         let name = replica.node.peers.name_of(to);
-        let pinned = if wait_until_sendable(&replica, to) { pin(&replica, &machine) } else { Ok(None) };
+        let pinned = if wait_until_sendable(&replica, to) { pin(&replica, &machine, to) } else { Ok(None) };
         match pinned {
             Ok(Some((image, id, membership))) => {
                 tracing::info!(to = name, group = replica.name(), index = id.index.0, "sending a snapshot");
@@ -64,9 +71,39 @@ fn wait_until_sendable(replica: &Replica, to: NodeId) -> bool {
 fn pin(
     replica: &Replica,
     machine: &Arc<dyn AnyMachine>,
+    to: NodeId,
 ) -> Result<Option<(ImageReader, LogId, Membership)>, StorageError> {
+    let mut follower = None;
+    if machine.read(State::is_index_paged) {
+        let node = &replica.node;
+        match node.runtime.block_on(node.peers.ask(
+            replica.id,
+            to,
+            &PeerRequest::Position,
+            node.request_timeout(),
+        )) {
+            Some(PeerResponse::Position { applied_index, revision }) => {
+                follower = Some(Position { applied_index, revision });
+                replica.begin_catch_up(to);
+            }
+            // Asking again costs far less than sending everything.
+            _ => return Ok(None),
+        }
+    }
     checkpoint(replica)?;
-    let image = machine.read(|store| store.storage().image())?;
-    let (id, membership) = (applied_id(image.meta()), membership(image.meta()));
+    let image = machine.read(|store| image_for(store, follower))?;
+    let id = applied_id(image.meta());
+    let membership = membership(image.meta());
     Ok(Some((image, id, membership)))
+}
+
+fn image_for(store: &State<Store>, follower: Option<Position>) -> Result<ImageReader, StorageError> {
+    let image = store.storage().image()?;
+    let saved = Position::of(image.meta());
+    // The follower adds each record to its index. If it has missed most, copying the pages is quicker.
+    let is_close = |it: &Position| it.revision >= saved.revision / 2;
+    Ok(match follower.filter(|it| is_close(it) && store.has_all_records_after(*it, saved)) {
+        Some(follower) => image.after(follower.revision),
+        None => image,
+    })
 }

@@ -8,3 +8,4 @@ mod faults;
 mod images;
 mod loads;
 mod model;
+mod paged;

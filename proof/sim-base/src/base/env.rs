@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Range;
 use std::sync::Arc;
 
-use quorate_kv::Directory;
+use quorate_group::GroupId;
+use quorate_kv::{Directory, Position};
 use quorate_protocol::{Caps, NodeId, Random};
 
 use super::event::{Event, NodeEvent};
@@ -96,6 +97,8 @@ pub struct Env {
     /// peers.
     pub silent: BTreeMap<NodeId, Range<u64>>,
     pub releases: Releases,
+    /// How far each replica of a bucket has come, by group and node. Filled only if indexes are paged.
+    pub positions: BTreeMap<(GroupId, usize), Position>,
     /// The notices that the simulated object store has yet to receive. Each comes with the index of its node.
     pub notices: Vec<(usize, Notice)>,
     queue: BinaryHeap<Scheduled>,
@@ -137,6 +140,7 @@ impl Env {
             trace,
             stats: Stats { runs: 1, ..Stats::default() },
             random: randomness,
+            positions: BTreeMap::new(),
             notices: Vec::new(),
             queue: BinaryHeap::new(),
             scheduled: 0,

@@ -1,11 +1,12 @@
 //! Planted bugs in checkpoints and snapshots of the state.
 
-use quorate_kv::{MemoryStorage, Meta, Storage};
+use quorate_kv::{MemoryStorage, Meta, PageStore, Storage, StoredPage};
 
 use super::Plant;
 
-/// Implements the planted bugs in which the applied index and the data are saved separately. Called when a
-/// checkpoint begins, it copies only the index or only the data from `new` into the durable checkpoint `old`.
+/// Implements the planted bugs in which the parts of a state are saved separately. Called when a
+/// checkpoint begins, it copies only a part of `new` into the durable checkpoint `old`: the applied index,
+/// the data, or all but the pages of the index.
 pub fn begin_checkpoint(plant: Option<Plant>, old: &mut MemoryStorage, new: &MemoryStorage) {
     let (before, after) = (old.meta(), new.meta());
     match plant {
@@ -13,6 +14,16 @@ pub fn begin_checkpoint(plant: Option<Plant>, old: &mut MemoryStorage, new: &Mem
         Some(Plant::DataSavedFirst) => {
             old.clone_from(new);
             old.set_meta(&applied_at(after, &before));
+        }
+        Some(Plant::IndexSavedApart) if cfg!(not(target_arch = "wasm32")) => {
+            let pages = std::mem::replace(old, new.clone());
+            new.scan_summaries(&mut |page, _| old.remove_page(page.id));
+            pages.scan_summaries(&mut |page, summary| {
+                old.put_page(
+                    page.id,
+                    StoredPage { version: page.version, summary, content: pages.page(page) },
+                );
+            });
         }
         _ => {}
     }

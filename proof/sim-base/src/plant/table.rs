@@ -425,6 +425,10 @@ bugs! {
         "repair fetches the copies of a coded block again";
     FragmentsLeaveWithMember: "fragments-leave-with-member", FILES, "the property RemovalSafe",
         "members that are removed count on each other's fragments";
+    IndexSavedApart: "index-saved-apart", FILES, "the property IndexSound",
+        "a checkpoint has new records, but the pages of the index from the one before";
+    IncrementAfterCompaction: "increment-after-compaction", FILES, "the property StateHash",
+        "an incremental snapshot lacks a deletion that was compacted";
     SequencesForgotten: "sequences-forgotten", TOPICS, "the property ProducerOrder",
         "a restored shard does not learn its producers' sequence numbers from the tails";
     TailDeletedEarly: "tail-deleted-early", TOPICS, "the property Durable",

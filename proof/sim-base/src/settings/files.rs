@@ -71,6 +71,8 @@ pub struct Store {
     pub has_growth: bool,
     /// Whether an operator sets and changes the erasure code. No seed draws this.
     pub has_erasure: bool,
+    /// Whether buckets page their indexes, and send incremental snapshots. No seed draws this.
+    pub has_paging: bool,
 }
 
 impl Store {
@@ -99,6 +101,7 @@ impl Store {
             has_rebuilds: false,
             has_growth: false,
             has_erasure: false,
+            has_paging: false,
         }
     }
 }
@@ -212,6 +215,11 @@ impl Swarm {
     #[inline]
     pub fn has_files(&self) -> bool {
         cfg!(not(target_arch = "wasm32")) && self.files.buckets > 0
+    }
+
+    #[inline]
+    pub fn has_paging(&self) -> bool {
+        self.has_files() && self.files.has_paging
     }
 
     /// Returns true if the run has groups other than the first group: further keyspaces, or buckets.

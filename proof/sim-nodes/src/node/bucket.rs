@@ -9,6 +9,7 @@ use quorate_kv::{MemoryStorage, State};
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::{Entry, ReadId};
 
+use super::paging;
 use super::process::Mail;
 use super::service::{Cx, Outputs, Running, Service, Work, pass_on};
 use crate::base::notice::Notice;
@@ -56,6 +57,7 @@ impl Service for BucketService {
             }
             Work::Restore(storage) => {
                 let outputs = self.running.restore(storage, cx);
+                paging::observe(self.store(), cx);
                 self.carry_out(outputs, cx);
             }
             Work::End => {
@@ -66,8 +68,12 @@ impl Service for BucketService {
                     self.answer(request, |_, _| Err(Error::Unavailable), cx);
                 }
             }
-            Work::Tick => _ = self.running.state.compact_step(8),
-            Work::Applied | Work::Event(_) => {}
+            Work::Tick => {
+                self.running.state.compact_step(8);
+                paging::page_if_due(&mut self.running.state, cx);
+            }
+            Work::Applied => paging::observe(self.store(), cx),
+            Work::Event(_) => {}
         }
     }
 }

@@ -320,7 +320,10 @@ impl Host {
                         from + 1
                     );
                 };
-                replica.staged = images::decode(&chunks, id, cx.env);
+                replica.staged = images::decode(&chunks, id, replica.store(), cx);
+                if replica.staged.is_none() {
+                    return;
+                }
             }
             replica.step(Event::Receive { from: node_id(from), message }.into(), cx);
             replica.staged = None;

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_group::applied_id;
-use quorate_kv::{MemoryStorage, Storage};
+use quorate_kv::{MemoryStorage, State, Storage};
 use quorate_protocol::LogId;
 use quorate_storage::image;
 use quorate_wire::{Packet, SnapshotChunk};
 
+use super::paging;
 use super::service::Cx;
-use crate::base::env::Env;
 use crate::base::event::NodeEvent;
 use crate::faults::Fault;
 use crate::plant;
@@ -41,10 +41,12 @@ struct Transfer {
 }
 
 impl Outgoing {
-    pub fn make(&mut self, to: usize, storage: &MemoryStorage, cx: &mut Cx<'_>) {
+    pub fn make(&mut self, to: usize, state: &State<MemoryStorage>, cx: &mut Cx<'_>) {
+        let storage = state.storage();
+        let base = paging::base_for(state, to, cx);
         let id = applied_id(&storage.meta());
         let outdated = plant::outdated_image(cx.env.plant, cx.checkpoint(), storage);
-        let content = image::encode(outdated.as_ref().unwrap_or(storage)).concat().into();
+        let content = image::encode_after(outdated.as_ref().unwrap_or(storage), base).concat().into();
         log!(cx.env, "node {} has created an image at {id} for node {}", cx.process.id(), to + 1);
         self.0.insert(to, Image { id, content, transfer: None });
     }
@@ -116,13 +118,22 @@ impl Incoming {
 }
 
 /// Decodes a received snapshot. Reports a violation and returns `None` if it is malformed or does not end at
-/// `id`, the entry that its message names.
-pub fn decode(chunks: &[Bytes], id: LogId, env: &mut Env) -> Option<MemoryStorage> {
+/// `id`, the entry that its message names. Also returns `None` if it is incremental and does not continue
+/// the state `own`.
+pub fn decode(
+    chunks: &[Bytes],
+    id: LogId,
+    own: &State<MemoryStorage>,
+    cx: &mut Cx<'_>,
+) -> Option<MemoryStorage> {
     let mut storage = MemoryStorage::new();
-    match image::decode(chunks, &mut storage).map(|_| applied_id(&storage.meta())) {
-        Ok(at) if at == id => return Some(storage),
-        Ok(at) => env.checks.fail("SnapshotImage", format!("an image at {at} came with a message for {id}")),
-        Err(error) => env.checks.fail("SnapshotImage", error.to_string()),
+    match image::decode_any(chunks, &mut storage).map(|(meta, base)| (applied_id(&meta), base)) {
+        Ok((at, None)) if at == id => return Some(storage),
+        Ok((at, Some(base))) if at == id => return paging::catch_up(own, &storage, base, cx),
+        Ok((at, _)) => {
+            cx.env.checks.fail("SnapshotImage", format!("an image at {at} came with a message for {id}"))
+        }
+        Err(error) => cx.env.checks.fail("SnapshotImage", error.to_string()),
     }
     None
 }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use quorate_group::orderer::{Input, Output};
 use quorate_group::{Orderer, applied_id, membership};
-use quorate_kv::{GroupKind, MemoryStorage, Meta, Storage};
+use quorate_kv::{GroupKind, MemoryStorage, Meta, State, Storage};
 use quorate_protocol::{
     Consensus, Effect, Entry, Event, Index, LogId, NodeId, Outbox, Recovered, Role, Seq, Status, WriteOp,
 };
@@ -100,8 +100,12 @@ impl Replica {
         self.orderer.core().status()
     }
 
+    pub fn store(&self) -> &State<MemoryStorage> {
+        self.service.store()
+    }
+
     pub fn meta(&self) -> &Meta {
-        self.service.store().meta()
+        self.store().meta()
     }
 
     /// Returns the replica's `Service` (its state machine and client handling), if it has the type `S`.
@@ -132,7 +136,7 @@ impl Replica {
             NodeEvent::Checkpointed(storage) => self.checkpointed(*storage, cx),
             NodeEvent::MakeImage { to } => {
                 self.compare_state(cx);
-                self.images.make(to, self.service.saved().storage(), cx);
+                self.images.make(to, self.service.saved(), cx);
                 let (id, membership) = (applied_id(self.meta()), membership(self.meta()));
                 self.step(Event::SnapshotReady { to: node_id(to), id, membership }.into(), cx);
             }

@@ -38,6 +38,21 @@ fn the_first_seeds_with_erasure_coding_violate_no_property() {
     assert_passes(0..4, with_erasure(0));
 }
 
+/// Followers that were away get snapshots, because the leader retains few entries.
+const PAGING: &str = "files.has_paging=1,retain_entries=2,checkpoint_every=3";
+
+#[test]
+fn the_first_seeds_with_paged_indexes_violate_no_property() {
+    let increments = (0..6).map(|seed| {
+        let mut options = options(seed);
+        options.plan.set(PAGING).expect("settings");
+        let report = run(&options, None);
+        assert_eq!(report.failure, None, "seed {seed}");
+        report.stats.files.get("incremental snapshots").copied().unwrap_or(0)
+    });
+    assert!(increments.sum::<u64>() > 0);
+}
+
 /// In these runs, a follower forwards a burst of proposals over a network that reorders them.
 #[test]
 fn requests_succeed_while_forwarded_proposals_are_reordered() {
@@ -103,6 +118,8 @@ const PLANTED: &[(Plant, &str)] = &[
     (Plant::ReaderGivesUp, "Available"),
     (Plant::CodedBlockFetched, "RepairEnds"),
     (Plant::FragmentsLeaveWithMember, "RemovalSafe"),
+    (Plant::IndexSavedApart, "IndexSound"),
+    (Plant::IncrementAfterCompaction, "StateHash"),
 ];
 
 /// Returns the options of a run with a planted bug. Some of the bugs show only in a rare race, so they get
@@ -142,6 +159,7 @@ fn planted(seed: u64, plant: Plant) -> Options {
             options.nodes = Some(6);
             "files.has_erasure=1"
         }
+        Plant::IndexSavedApart | Plant::IncrementAfterCompaction => PAGING,
         _ => "",
     };
     options.plan.set(settings).expect("settings");

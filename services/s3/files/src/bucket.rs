@@ -40,7 +40,7 @@ pub(crate) use change::decode;
 pub(crate) use documents::LOCK;
 pub use documents::QUOTA;
 pub use export::HOLD_EPOCHS;
-pub use read::query;
+pub use read::{prefetch, query};
 
 /// The number of sweeps for which history is kept. During that time, a listing can fetch further pages at the
 /// revision of its first page.

@@ -193,6 +193,8 @@ impl KindHost for BucketReplica {
     /// nearly empty.
     const SHRINKS_FILE: bool = true;
 
+    const CAN_PAGE_INDEX: bool = true;
+
     fn replica(&self) -> &Arc<Replica> {
         &self.replica
     }
@@ -216,6 +218,10 @@ impl KindHost for BucketReplica {
 
     fn encode_noop(&self, origin: Origin) -> Bytes {
         encode(origin, 0, Command::Change(Vec::new()))
+    }
+
+    fn prefetch(state: &State<Store>, proposal: &Proposal) {
+        bucket::prefetch(state, &proposal.command);
     }
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {

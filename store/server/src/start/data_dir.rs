@@ -291,6 +291,10 @@ impl DataDir<'_> {
     /// Loads a group's state. A missing state counts as empty.
     fn load(&self, id: GroupId) -> Result<State<Store>, StorageError> {
         let files = self.files(id);
+        if self.config.force_new_cluster {
+            // This state is about to become the only one.
+            quorate_storage::require_verification(&files.directory);
+        }
         let mut store = Store::open(&files.directory, &files.options)?;
         if id == FIRST_GROUP {
             moved::enter(&self.config.moved_members, &mut store)?;

@@ -155,8 +155,8 @@ pub fn blob_prefix(id: BlobId) -> Vec<u8> {
     with_id(BLOB, id)
 }
 
-/// Returns the key of a blob. The key includes the number of blocks, so that repair needs only the in-memory
-/// index of keys, and reads no values.
+/// Returns the key of a blob. The key includes the number of blocks, so that repair needs only the index of
+/// keys, and reads no values.
 pub fn blob(blob: &Blob) -> Vec<u8> {
     [&blob_prefix(blob.id)[..], &blob.block_count().to_be_bytes()].concat()
 }

@@ -8,6 +8,7 @@ use quorate_volumes::BlobId;
 use super::blob_changes::BlobChanges;
 use super::change::View;
 use super::keys;
+use crate::command::{Command, Operation};
 use crate::error::Error;
 use crate::limits::MAX_PAGE;
 use crate::object::{Info, Object, Part, VersionId};
@@ -60,6 +61,26 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
         Query::BlobChanges(asked) => Answer::BlobChanges(BlobChanges::default().page(state, asked)?),
         Query::Uncommitted(blobs) => Answer::Uncommitted(view.uncommitted(blobs)),
     })
+}
+
+/// Reads the objects that a command writes or deletes, so that the storage has them cached. The other keys of
+/// most commands are few, or close together.
+pub fn prefetch<S: Storage>(state: &State<S>, command: &Command) {
+    let view = View::new(state, 0);
+    let read = |name: &str| drop(view.value(&keys::latest(name.as_bytes())));
+    command.deletes().into_iter().for_each(|delete| read(&delete.key));
+    match command {
+        Command::Change(operations) | Command::ChangeOnce { operations, .. } => {
+            for operation in operations {
+                if let Operation::Put { key, .. } = operation {
+                    read(key);
+                }
+            }
+        }
+        Command::Complete(completion) => read(&completion.key),
+        Command::ExpireVersions { candidates, .. } => candidates.iter().for_each(|it| read(&it.key)),
+        _ => {}
+    }
 }
 
 impl View<'_> {

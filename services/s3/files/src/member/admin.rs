@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use quorate_volumes::{Health, Removal, Report, Severity};
 
+use super::expiry::Scan;
 use super::store::ObjectStore;
 use crate::command::Command;
 use crate::error::Error;
@@ -30,7 +31,7 @@ impl ObjectStore {
             }
         };
         for (name, mut bucket) in self.known_buckets() {
-            note(&name, bucket.expire().await);
+            note(&name, bucket.expire(&mut Scan::default()).await);
         }
         self.repair_all().await;
         for (name, mut bucket) in self.known_buckets() {

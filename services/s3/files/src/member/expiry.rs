@@ -22,10 +22,16 @@ use crate::query::{Entry, List};
 /// The cluster level that the expiry commands need.
 const LEVEL: u32 = levels::OBJECT_EXPIRY;
 
+/// A bucket with this many pages of versions is scanned once a day, and not at every interval.
+const LARGE_PAGES: u32 = 1000;
+
+/// A key, and a version of it.
+type Place = (String, Option<VersionId>);
+
 /// Returns the query for the page of a listing that begins after this key and version. Each page is read at
 /// the current revision: changes between pages are harmless, because the expiry commands check their
 /// candidates again.
-fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
+fn page_after((after, after_version): Place) -> List {
     List { after, after_version, limit: MAX_PAGE, ..List::default() }
 }
 
@@ -33,6 +39,7 @@ fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
 /// to oldest, so a version's successor is already known. The successor's `modified_ms` is the time at which
 /// the examined version became noncurrent. Noncurrent versions that are about to expire do not count as
 /// successors, unless a lock may keep them.
+#[derive(Clone)]
 struct Successor {
     key: String,
     sequence: u64,
@@ -42,8 +49,33 @@ struct Successor {
     noncurrent: u32,
 }
 
+/// The progress of a scan of all versions. A leader keeps it between two intervals.
+#[derive(Default)]
+pub(super) struct Scan {
+    rules: Vec<Rule>,
+    /// The midnight for which the scan deletes what is due.
+    now_ms: u64,
+    /// The place after which the next page begins; `None` at the end.
+    next: Option<Place>,
+    successor: Option<Successor>,
+    pages: u32,
+}
+
+impl Scan {
+    /// Starts again at the first version. But under the same rules, the scan of a large bucket resumes after
+    /// a failure, and is not repeated before the next midnight.
+    fn begin(&mut self, rules: &[Rule], now_ms: u64) {
+        let is_kept = self.pages >= LARGE_PAGES
+            && self.rules == rules
+            && (self.next.is_some() || self.now_ms == now_ms);
+        if !is_kept {
+            *self = Scan { rules: rules.into(), now_ms, next: Some(Place::default()), ..Scan::default() };
+        }
+    }
+}
+
 impl Bucket {
-    pub(super) async fn expire(&mut self) -> Result<(), Error> {
+    pub(super) async fn expire(&mut self, scan: &mut Scan) -> Result<(), Error> {
         let rules = self.lifecycle().await?;
         let has_uploads = !self.uploads(List { limit: 1, ..List::default() }).await?.entries.is_empty();
         let has_rules_for_versions = rules.iter().any(Rule::is_for_versions);
@@ -64,7 +96,8 @@ impl Bucket {
             self.expire_uploads(&rules, now_ms).await?;
         }
         if has_rules_for_versions {
-            self.expire_versions(&rules, now_ms).await?;
+            scan.begin(&rules, now_ms);
+            self.expire_versions(scan).await?;
         }
         Ok(())
     }
@@ -83,15 +116,16 @@ impl Bucket {
         Ok(())
     }
 
-    async fn expire_versions(&mut self, rules: &[Rule], now_ms: u64) -> Result<(), Error> {
-        let has_lock = self.lock().await?.is_some();
-        let (mut next, mut successor) = (Some(Default::default()), None::<Successor>);
-        while let Some(place) = next {
+    async fn expire_versions(&mut self, scan: &mut Scan) -> Result<(), Error> {
+        let (has_lock, now_ms) = (self.lock().await?.is_some(), scan.now_ms);
+        while let Some(place) = scan.next.clone() {
+            let mut successor = scan.successor.clone();
             let page = self.versions(page_after(place)).await?;
             // Start the next page after the last entry's sequence number, not after its version id. The id
             // may be `null`, which no longer identifies a position once that version has been deleted.
             let last = page.entries.last().filter(|_| page.next.is_some());
-            next = last.map(|(key, entry)| (key.clone(), Some(VersionId::Number(entry.summary.sequence))));
+            let next =
+                last.map(|(key, entry)| (key.clone(), Some(VersionId::Number(entry.summary.sequence))));
             let mut candidates = Vec::new();
             for (at, (key, Entry { summary, .. })) in page.entries.iter().enumerate() {
                 let newer = successor.as_ref().filter(|newer| newer.key == *key);
@@ -103,7 +137,7 @@ impl Bucket {
                     // are none. The bucket checks this assumption when it applies the command.
                     None => Rank::Latest { is_only: page.entries.get(at + 1).is_none_or(|it| it.0 != *key) },
                 };
-                let is_due = self.is_due(rules, key, summary, rank, now_ms).await?;
+                let is_due = self.is_due(&scan.rules, key, summary, rank, now_ms).await?;
                 let (sequence, modified_ms) = (summary.sequence, summary.modified_ms);
                 if is_due {
                     let successor = newer.map(|newer| newer.sequence);
@@ -117,6 +151,7 @@ impl Bucket {
             if !candidates.is_empty() {
                 self.execute(Command::ExpireVersions { candidates, now_ms }).await?;
             }
+            (scan.next, scan.successor, scan.pages) = (next, successor, scan.pages.saturating_add(1));
         }
         Ok(())
     }
@@ -140,5 +175,26 @@ impl Bucket {
             Err(Error::NoSuchVersion) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scan_of_a_large_bucket_resumes_and_runs_once_a_day() {
+        let (rules, middle) = ([Rule::default()], Some((String::from("m"), None)));
+        let next = |pages, next: &Option<Place>, rules_now: &[Rule], now_ms| {
+            let mut scan = Scan { rules: rules.to_vec(), next: next.clone(), pages, ..Scan::default() };
+            scan.begin(rules_now, now_ms);
+            scan.next
+        };
+        let first = Some(Place::default());
+        assert_eq!(next(LARGE_PAGES, &middle, &rules, DAY_MS), middle);
+        assert_eq!(next(LARGE_PAGES, &None, &rules, 0), None);
+        assert_eq!(next(LARGE_PAGES, &None, &rules, DAY_MS), first);
+        assert_eq!(next(LARGE_PAGES, &middle, &[], 0), first);
+        assert_eq!(next(LARGE_PAGES - 1, &None, &rules, 0), first);
     }
 }
