@@ -24,6 +24,7 @@ pub mod monitoring;
 mod moves;
 pub mod outages;
 mod packs;
+mod paging;
 pub mod released;
 mod repair;
 mod settings;
