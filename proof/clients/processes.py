@@ -137,4 +137,5 @@ def cpu_seconds(server: Server) -> float:
 
 def counter(server: Server, file: str, name: str) -> int:
     """Reads a field of a file in /proc/PID. Sizes are in KiB in `status`, and in bytes in `io`."""
-    return int(pathlib.Path(f"/proc/{server.pid}/{file}").read_text().split(f"\n{name}:")[1].split()[0])
+    text = pathlib.Path(f"/proc/{server.pid}/{file}").read_text()
+    return int(f"\n{text}".split(f"\n{name}:")[1].split()[0])

@@ -14,10 +14,15 @@ use quorate_harness::s3::{Client, KEY_ID, List, Request, SECRET};
 
 const USAGE: &str = "usage: s3-load PORT,... create|list|folders
        s3-load PORT,... put|get|delete CLIENTS BYTES OBJECTS SECONDS [PER_SECOND]
-put and delete end after the last object, get begins again. All end after SECONDS; with 0, when standard input does.";
+       s3-load PORT,... scatter CLIENTS FIRST END
+put and delete end after the last object, get begins again. All end after SECONDS; with 0, when standard input does.
+scatter puts the objects from FIRST to before END, with 16 bytes and random names.";
 
 const BUCKET: &str = "bench";
 const FOLDERS: u64 = 1_000;
+
+/// The multiples of this number are spread evenly, and in no order.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 type Failed = Box<dyn Error + Send + Sync>;
 
@@ -71,13 +76,18 @@ fn run(words: &[String]) -> Result<u64, Failed> {
                 next,
                 begun: Instant::now(),
                 interval_us,
+                name: |number| format!("folder-{:03}/object-{number:042}", number % FOLDERS),
             };
-            std::thread::scope(|scope| {
-                let (load, client) = (&load, &client);
-                let spawn = |number| scope.spawn(move || load.run(client(number)));
-                let threads: Vec<_> = (0..clients).map(spawn).collect();
-                threads.into_iter().map(|thread| thread.join().expect("it does not panic")).sum()
-            })
+            load.run_all((0..clients).map(client))
+        }
+        ("scatter", &[clients, first, objects]) => {
+            let name =
+                |number: u64| format!("{:016x}/object-{number:036}", number.wrapping_mul(GOLDEN_RATIO));
+            let method = "PUT".into();
+            let begun = Instant::now();
+            let load =
+                Load { method, body: &[0; 16], objects, next: first.into(), begun, interval_us: 0, name };
+            load.run_all((0..clients).map(client))
         }
         _ => Err(USAGE.into()),
     }
@@ -99,9 +109,18 @@ struct Load<'a> {
     begun: Instant,
     /// The time between two requests of all clients together, or 0 for no limit.
     interval_us: u64,
+    name: fn(u64) -> String,
 }
 
 impl Load<'_> {
+    /// Runs each client on a thread of its own. Returns the number of all requests.
+    fn run_all(&self, clients: impl Iterator<Item = Client>) -> Result<u64, Failed> {
+        std::thread::scope(|scope| {
+            let threads = Vec::from_iter(clients.map(|client| scope.spawn(|| self.run(client))));
+            threads.into_iter().map(|thread| thread.join().expect("it does not panic")).sum()
+        })
+    }
+
     /// Sends requests through this client until the load ends. Returns their number.
     fn run(&self, mut client: Client) -> Result<u64, Failed> {
         let (mut count, mut buffer) = (0, Vec::new());
@@ -113,8 +132,7 @@ impl Load<'_> {
             std::thread::sleep(
                 Duration::from_micros(turn * self.interval_us).saturating_sub(self.begun.elapsed()),
             );
-            let number = turn % self.objects;
-            let path = format!("/{BUCKET}/folder-{:03}/object-{number:042}", number % FOLDERS);
+            let path = format!("/{BUCKET}/{}", (self.name)(turn % self.objects));
             let body = if self.method == "PUT" { self.body } else { &[] };
             let begun = Instant::now();
             let answer = client.send_reusing(&Request::new(&self.method, &path).body(body), buffer);
