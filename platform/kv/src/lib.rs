@@ -14,9 +14,10 @@
 //! use quorate_kv::{Command, KeyRange, MemoryStorage, Put, Range, State};
 //!
 //! let mut state = State::restore(MemoryStorage::default());
-//! let put = |value: &str| Command::Put(Put { key: "x".into(), value: value.to_owned().into(),
-//! ..Put::default() }); // The index of the command's entry in the log, and the ballot under which that was
-//! accepted. let first = state.apply(1, (1, 1), &put("1")).revision; state.apply(2, (1, 1), &put("2"));
+//! let put = |value: &str| Command::Put(Put { key: "x".into(), value: value.to_owned().into(), ..Put::default() });
+//! // The index of the command's entry in the log, and the ballot under which that was accepted.
+//! let first = state.apply(1, (1, 1), &put("1")).revision;
+//! state.apply(2, (1, 1), &put("2"));
 //!
 //! let range = KeyRange { key: "x".into(), ..KeyRange::default() };
 //! let now = state.range(&Range { range: range.clone(), ..Range::default() })?;

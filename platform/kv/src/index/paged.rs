@@ -1,7 +1,7 @@
 //! The index in pages of the storage, for states with too many keys for the memory.
 //!
 //! This is a B+tree whose leaves are [pages](super::page), and whose inner nodes stay in memory. They form
-//! the *directory*, which has each page's [bound and summary](super::summary). That takes about two bytes for
+//! the *directory*, which has each page's [bound and summary](super::summary). That takes a few bytes for
 //! each key. A lookup reads one page, and a change rewrites one. Opening the index reads only the summaries.
 //!
 //! A key is absent only if the one page that would hold it lacks it. The directory names that page and its
