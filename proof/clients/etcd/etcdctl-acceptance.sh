@@ -4,6 +4,7 @@
 #   proof/clients/etcd/etcdctl-acceptance.sh ETCDCTL ENDPOINT,ENDPOINT,...
 #
 # With KEYSPACE=yes the endpoints are those of a keyspace, which cannot change the members of the cluster.
+# With ONLY=ENDPOINT the checks run against this one of them.
 #
 # Outputs are compared, not only exit codes. What is expected holds for etcd as well as for Quorate: run against a
 # genuine etcd cluster, the script must pass too, which is how its expectations are kept honest. It writes under a
@@ -402,7 +403,7 @@ everything() {
 }
 
 printf '%s: %s\n' "$etcdctl" "$("$etcdctl" version | head -n 1)"
-for endpoint in "${endpoints[@]}"; do
+for endpoint in ${ONLY:-"${endpoints[@]}"}; do
     p=acceptance/$$-$RANDOM
     before=$passed
     everything

@@ -303,36 +303,40 @@ fn cost_of_checking(history: &[Transaction]) -> Duration {
     now() - begun
 }
 
-#[test]
-fn the_cost_of_a_hundred_thousand_transactions_is_far_from_quadratic() {
-    // Time one history of 100,000 transactions, and 50 histories of 2,000 each. A linear check takes equally
-    // long for both. A quadratic one takes 50 times longer for the single history.
-    let short = serial(2000);
-    let in_parts: Duration = (0..50).map(|_| cost_of_checking(&short)).sum();
-    let mut history = serial(100_000);
-    let at_once = cost_of_checking(&history);
-    println!("{at_once:?} at once, {in_parts:?} in parts");
-    assert!(at_once < 8 * in_parts, "{at_once:?} at once, {in_parts:?} in parts");
+mod long {
+    use super::*;
 
-    // Add one stale read to the long history. The check must find it, and describe it in a few lines.
-    let stale = history[50_000..].iter().find_map(|txn| {
-        let long = |op: &Op| matches!(op, Op::List { values, .. } if values.len() > 6);
-        let Op::List { key, values } = txn.ops.iter().find(|op| long(op))? else { return None };
-        let ops = vec![Op::List { key: key.clone(), values: values[..1].to_vec() }];
-        Some(Transaction { id: 100_000, process: 99, invoked: txn.completed + 1, ops, ..txn.clone() })
-    });
-    let mut stale = stale.unwrap();
-    stale.completed = stale.invoked + 9;
-    history.push(stale);
-    let found = anomalies(&history, Level::Strict);
-    assert_eq!(
-        (found[0].kind, found[0].time, found.len()),
-        (Kind::GSingle, Time::Realtime, 1),
-        "{}",
-        found[0]
-    );
-    check(&history, Level::Serializable).unwrap();
-    let found = &found[0];
-    assert!(found.detail.lines().count() < 10, "{found}");
-    println!("{found}");
+    #[test]
+    fn the_cost_of_a_hundred_thousand_transactions_is_far_from_quadratic() {
+        // Time one history of 100,000 transactions, and 50 histories of 2,000 each. A linear check takes
+        // equally long for both. A quadratic one takes 50 times longer for the single history.
+        let short = serial(2000);
+        let in_parts: Duration = (0..50).map(|_| cost_of_checking(&short)).sum();
+        let mut history = serial(100_000);
+        let at_once = cost_of_checking(&history);
+        println!("{at_once:?} at once, {in_parts:?} in parts");
+        assert!(at_once < 8 * in_parts, "{at_once:?} at once, {in_parts:?} in parts");
+
+        // Add one stale read to the long history. The check must find it, and describe it in a few lines.
+        let stale = history[50_000..].iter().find_map(|txn| {
+            let long = |op: &Op| matches!(op, Op::List { values, .. } if values.len() > 6);
+            let Op::List { key, values } = txn.ops.iter().find(|op| long(op))? else { return None };
+            let ops = vec![Op::List { key: key.clone(), values: values[..1].to_vec() }];
+            Some(Transaction { id: 100_000, process: 99, invoked: txn.completed + 1, ops, ..txn.clone() })
+        });
+        let mut stale = stale.unwrap();
+        stale.completed = stale.invoked + 9;
+        history.push(stale);
+        let found = anomalies(&history, Level::Strict);
+        assert_eq!(
+            (found[0].kind, found[0].time, found.len()),
+            (Kind::GSingle, Time::Realtime, 1),
+            "{}",
+            found[0]
+        );
+        check(&history, Level::Serializable).unwrap();
+        let found = &found[0];
+        assert!(found.detail.lines().count() < 10, "{found}");
+        println!("{found}");
+    }
 }

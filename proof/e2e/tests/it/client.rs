@@ -270,19 +270,6 @@ pub fn etcdctls() -> Vec<PathBuf> {
     found
 }
 
-#[test]
-fn every_command_prints_what_etcdctl_prints() {
-    for etcdctl in etcdctls() {
-        for format in ["simple", "json", "fields"] {
-            let one = || start(1);
-            let pair = [one(), one()];
-            let servers = || [pair[0].endpoint(0), pair[1].endpoint(0)];
-            compare(None, [&etcdctl, program().as_ref()], servers(), DATA, format);
-            compare(None, [&etcdctl, program().as_ref()], servers(), ACCESS, format);
-        }
-    }
-}
-
 /// Starts a client command that connects to the first member, and does not wait for it to exit.
 fn begin(cluster: &Cluster, words: &[&str]) -> Process {
     Process::start(quorate().args(["--endpoints", &cluster.endpoint(0)]).args(words))
@@ -480,6 +467,19 @@ mod long {
                 for steps in [DATA, ACCESS] {
                     compare(Some(&authority), [&etcdctl, &etcdctl], urls.clone(), steps, "simple");
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn every_command_prints_what_etcdctl_prints() {
+        for etcdctl in etcdctls() {
+            for format in ["simple", "json", "fields"] {
+                let one = || start(1);
+                let pair = [one(), one()];
+                let servers = || [pair[0].endpoint(0), pair[1].endpoint(0)];
+                compare(None, [&etcdctl, program().as_ref()], servers(), DATA, format);
+                compare(None, [&etcdctl, program().as_ref()], servers(), ACCESS, format);
             }
         }
     }

@@ -49,34 +49,6 @@ async fn doubts(cluster: &Cluster, at: usize) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_acknowledged() {
-    let cluster = start(3);
-    let ok = |line: &str| cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT);
-    ok("keyspace create a");
-    ok("keyspace create b");
-    for round in 0..3 {
-        ok("keyspace create doomed");
-        let count = Arc::new(AtomicUsize::new(0));
-        let member = |writer: usize| cluster.raw(writer % 3);
-        let writers = Vec::from_iter(
-            (0..9).map(|writer| tokio::spawn(write(member(writer), round, writer, Arc::clone(&count)))),
-        );
-        // Measure progress by acknowledgements. A range read would block while any of its keys is locked.
-        wait_until!(count.load(Ordering::Relaxed) > 50, TIMEOUT, "nothing commits");
-        ok("keyspace delete doomed --command-timeout=30s");
-        let mut acknowledged = Vec::new();
-        for writer in writers {
-            acknowledged.extend(writer.await.expect("a writer"));
-        }
-        wait_until!(doubts(&cluster, 0).await == 0, TIMEOUT, "transactions stay in doubt");
-        let [a, b] =
-            ["a", "b"].map(|name| ok(&format!("get {round}/ --prefix --keys-only --keyspace={name}")));
-        assert_eq!(a, b);
-        assert!(!acknowledged.is_empty() && acknowledged.iter().all(|key| a.lines().any(|line| line == key)));
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
     let mut cluster = start(3);
     // The keyspace `down` has two replicas, so it loses its majority when the member m2 is down.
@@ -133,4 +105,38 @@ fn a_deletion_that_has_waited_spares_a_new_keyspace_of_the_same_name() {
         cluster.ok(0, &["keyspace", "create", "k", "--command-timeout=30s"]);
     });
     cluster.ok(0, &["keyspace", "show", "k"]);
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_acknowledged() {
+        let cluster = start(3);
+        let ok = |line: &str| cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT);
+        ok("keyspace create a");
+        ok("keyspace create b");
+        for round in 0..3 {
+            ok("keyspace create doomed");
+            let count = Arc::new(AtomicUsize::new(0));
+            let member = |writer: usize| cluster.raw(writer % 3);
+            let writers = Vec::from_iter(
+                (0..9).map(|writer| tokio::spawn(write(member(writer), round, writer, Arc::clone(&count)))),
+            );
+            // Measure progress by acknowledgements. A range read would block while any of its keys is locked.
+            wait_until!(count.load(Ordering::Relaxed) > 50, TIMEOUT, "nothing commits");
+            ok("keyspace delete doomed --command-timeout=30s");
+            let mut acknowledged = Vec::new();
+            for writer in writers {
+                acknowledged.extend(writer.await.expect("a writer"));
+            }
+            wait_until!(doubts(&cluster, 0).await == 0, TIMEOUT, "transactions stay in doubt");
+            let [a, b] =
+                ["a", "b"].map(|name| ok(&format!("get {round}/ --prefix --keys-only --keyspace={name}")));
+            assert_eq!(a, b);
+            assert!(
+                !acknowledged.is_empty() && acknowledged.iter().all(|key| a.lines().any(|line| line == key))
+            );
+        }
+    }
 }

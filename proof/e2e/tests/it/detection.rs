@@ -122,48 +122,6 @@ fn a_write_that_failed_with_its_leader_is_not_proposed_when_that_leader_returns(
     assert_eq!(cluster.retry(&[0], &["get", "k", "--print-value-only"], TIMEOUT).trim(), "new");
 }
 
-#[test]
-fn topics_and_caches_go_on_without_a_member_whose_disk_fills_and_it_catches_up() {
-    let mut cluster = Cluster::prepare(setup(3).with_kafka().with_caches());
-    let Some(disk) = Tmpfs::mount(&cluster.data_dir(2), DISK_BYTES) else { return };
-    cluster.start_all();
-    cluster.await_level();
-    let port = format!("--port={}", cluster.cache_port(0));
-    cluster
-        .ok(0, &["cache", "create", "c", "--memory=16MB", &port, "--no-password", "--command-timeout=30s"]);
-    let kafka = |at| Client::new(vec![cluster.kafka_port(at)]);
-    kafka(0).create_topic("t", 1, &[]);
-    let write = |at, value: &str| {
-        let request = production("t", 0, batch(&[value], 0, None));
-        let produce = || kafka(at).call(12, &request).topics[0].partitions[0].error;
-        wait_until!(produce() == Code::NONE, TIMEOUT, "m{at}: {:?}", produce());
-        retry(&cluster, at, &format!("SET k {value}"));
-        cluster.retry(&[at], &["put", "k", value], TIMEOUT);
-    };
-    write(2, "ample");
-
-    leave_free(&cluster, 2, &disk, 14 << 20);
-    wait_until!(cluster.log(2).contains("the disk is nearly full"), TIMEOUT, "it is not noticed");
-    (0..3).for_each(|at| write(at, "low"));
-    wait_until!(has_fault(&cluster, 2, "withdrawn") && !leads(&cluster, 2), TIMEOUT, "m2 does not withdraw");
-    (0..3).for_each(|at| write(at, "withdrawn"));
-    assert!(!cluster.run(&[0], &["node", "can-stop", "m1"]).status.success());
-
-    let earlier = connect(cluster.kafka_port(2));
-    leave_free(&cluster, 2, &disk, 3_900 << 10);
-    let readiness = || get(&cluster.endpoint(2), "/readyz").body;
-    wait_until!(readiness().contains("[-]disk failed: it is full"), TIMEOUT, "{}", readiness());
-    [earlier, connect(cluster.kafka_port(2))].into_iter().for_each(assert_closed);
-    (0..2).for_each(|at| write(at, "full"));
-
-    disk.resize(DISK_BYTES);
-    cluster.retry(&[0], &["node", "can-stop", "m1"], TIMEOUT);
-    assert_eq!(kafka(2).values("t", 0).last().map(String::as_str), Some("full"));
-    assert_eq!(retry(&cluster, 2, "GET k"), "full");
-    assert!(cluster.retry(&[2], &["get", "k"], TIMEOUT).contains("full"));
-    cluster.kill(2);
-}
-
 /// Starts three members, and fills the disk of the last one until it drops out.
 fn start_with_dropout(setup: Setup) -> Option<(Cluster, Tmpfs)> {
     let mut cluster = Cluster::prepare(setup);
@@ -264,4 +222,56 @@ async fn a_replica_that_the_alarm_corrupt_names_neither_leads_nor_serves() {
     }
     wait_until!(member.call(alarm(AlarmAction::Deactivate)).await.is_ok(), TIMEOUT, "it is not cleared");
     cluster.await_write(&[named]);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn topics_and_caches_go_on_without_a_member_whose_disk_fills_and_it_catches_up() {
+        let mut cluster = Cluster::prepare(setup(3).with_kafka().with_caches());
+        let Some(disk) = Tmpfs::mount(&cluster.data_dir(2), DISK_BYTES) else { return };
+        cluster.start_all();
+        cluster.await_level();
+        let port = format!("--port={}", cluster.cache_port(0));
+        cluster.ok(
+            0,
+            &["cache", "create", "c", "--memory=16MB", &port, "--no-password", "--command-timeout=30s"],
+        );
+        let kafka = |at| Client::new(vec![cluster.kafka_port(at)]);
+        kafka(0).create_topic("t", 1, &[]);
+        let write = |at, value: &str| {
+            let request = production("t", 0, batch(&[value], 0, None));
+            let produce = || kafka(at).call(12, &request).topics[0].partitions[0].error;
+            wait_until!(produce() == Code::NONE, TIMEOUT, "m{at}: {:?}", produce());
+            retry(&cluster, at, &format!("SET k {value}"));
+            cluster.retry(&[at], &["put", "k", value], TIMEOUT);
+        };
+        write(2, "ample");
+
+        leave_free(&cluster, 2, &disk, 14 << 20);
+        wait_until!(cluster.log(2).contains("the disk is nearly full"), TIMEOUT, "it is not noticed");
+        (0..3).for_each(|at| write(at, "low"));
+        wait_until!(
+            has_fault(&cluster, 2, "withdrawn") && !leads(&cluster, 2),
+            TIMEOUT,
+            "m2 does not withdraw"
+        );
+        (0..3).for_each(|at| write(at, "withdrawn"));
+        assert!(!cluster.run(&[0], &["node", "can-stop", "m1"]).status.success());
+
+        let earlier = connect(cluster.kafka_port(2));
+        leave_free(&cluster, 2, &disk, 3_900 << 10);
+        let readiness = || get(&cluster.endpoint(2), "/readyz").body;
+        wait_until!(readiness().contains("[-]disk failed: it is full"), TIMEOUT, "{}", readiness());
+        [earlier, connect(cluster.kafka_port(2))].into_iter().for_each(assert_closed);
+        (0..2).for_each(|at| write(at, "full"));
+
+        disk.resize(DISK_BYTES);
+        cluster.retry(&[0], &["node", "can-stop", "m1"], TIMEOUT);
+        assert_eq!(kafka(2).values("t", 0).last().map(String::as_str), Some("full"));
+        assert_eq!(retry(&cluster, 2, "GET k"), "full");
+        assert!(cluster.retry(&[2], &["get", "k"], TIMEOUT).contains("full"));
+        cluster.kill(2);
+    }
 }

@@ -288,19 +288,23 @@ fn floods_and_slow_readers_cost_only_themselves() {
     }
 }
 
-#[test]
-fn misbehaviour_costs_no_more_than_on_genuine_etcd() {
-    let ours = start(1);
-    let endpoint = ours.endpoint(0);
-    let damages =
-        SCENARIOS.iter().filter_map(|(name, scenario)| Some((*name, damage(&endpoint, *scenario)?)));
-    assert_eq!(damages.collect::<Vec<_>>(), [], "scenarios, and what was left of the connection");
-    for binary in etcd::find() {
-        let etcd = Etcd::start(&binary);
-        for (name, scenario) in SCENARIOS {
-            // Only print etcd's results. Quorate has survived every scenario, so it
-            // cannot be worse than etcd.
-            println!("etcd {}, {name}: {:?}", etcd.version, damage(&etcd.endpoint(), *scenario));
+mod long {
+    use super::*;
+
+    #[test]
+    fn misbehaviour_costs_no_more_than_on_genuine_etcd() {
+        let ours = start(1);
+        let endpoint = ours.endpoint(0);
+        let damages =
+            SCENARIOS.iter().filter_map(|(name, scenario)| Some((*name, damage(&endpoint, *scenario)?)));
+        assert_eq!(damages.collect::<Vec<_>>(), [], "scenarios, and what was left of the connection");
+        for binary in etcd::find() {
+            let etcd = Etcd::start(&binary);
+            for (name, scenario) in SCENARIOS {
+                // Only print etcd's results. Quorate has survived every scenario, so it
+                // cannot be worse than etcd.
+                println!("etcd {}, {name}: {:?}", etcd.version, damage(&etcd.endpoint(), *scenario));
+            }
         }
     }
 }

@@ -114,26 +114,6 @@ async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
     cluster.member(leader).signal(Signal::CONT);
 }
 
-/// If a group has been idle since its election, it becomes quiescent just after the leader's quorum check has
-/// marked all followers as inactive. The leader must still transfer its leadership when it stops.
-#[test]
-fn a_member_that_ends_hands_over_its_quiescent_groups() {
-    const GROUPS: usize = 24;
-    let mut cluster = start(3);
-    (0..GROUPS).for_each(|number| _ = cluster.ok(0, &["keyspace", "create", &format!("k{number}")]));
-    cluster.shows(0, &format!("quorate_replicas_quiescent {GROUPS}"));
-    let change = |number: &usize| format!("role or leader changed group=\"keyspace k{number}\"");
-    let before = cluster.log(0);
-    let last_change = |number: &usize| before.lines().rfind(|line| line.contains(&change(number)));
-    let leads = |number: &usize| last_change(number).is_some_and(|line| line.contains("role=Leader"));
-    let mut led = Vec::from_iter((0..GROUPS).filter(leads));
-    assert!(!led.is_empty(), "the member leads no keyspace");
-    cluster.stop(0);
-    let after = cluster.log(0).split_off(before.len());
-    led.retain(|number| !after.contains(&change(number)));
-    assert!(led.is_empty(), "the member has kept the keyspaces {led:?}");
-}
-
 /// Sends SIGTERM to a member, and waits until it transfers its leaderships. The returned connection has an
 /// unfinished request, for which the member then waits three seconds.
 fn begin_slow_stop(cluster: &mut Cluster, at: usize) -> TcpStream {
@@ -183,20 +163,47 @@ async fn a_stopping_member_does_not_regain_the_leadership_by_its_priority(protoc
     assert!(!after_transfer.contains("role=Leader"), "{while_stopping}");
 }
 
-#[test]
-fn a_stopping_member_does_not_hand_over_to_another_stopping_member() {
-    // A member leads at most three of this many keyspaces, so each of the five members leads at least one.
-    const GROUPS: usize = 13;
-    let mut cluster = start(5);
-    (0..GROUPS)
-        .for_each(|number| _ = cluster.ok(0, &["keyspace", "create", &format!("k{number}"), "--replicas=5"]));
-    cluster.shows(0, &format!("quorate_replicas_quiescent {GROUPS}"));
-    // Among peers with equally long logs, a leader transfers its leadership to the one with the highest id.
-    let preferred = (0..5).max_by_key(|at| format!("{:0>16}", cluster.id(*at, 0))).expect("five members");
-    let _client = begin_slow_stop(&mut cluster, preferred);
-    let second = (preferred + 1) % 5;
-    cluster.stop(second);
-    let log = cluster.log(second);
-    assert!(log.contains("transferring the leadership"), "{log}");
-    assert!(!log.contains(&format!("transferring the leadership to member m{preferred}")), "{log}");
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_stopping_member_does_not_hand_over_to_another_stopping_member() {
+        // A member leads at most three of this many keyspaces, so each of the five members leads at least
+        // one.
+        const GROUPS: usize = 13;
+        let mut cluster = start(5);
+        (0..GROUPS).for_each(|number| {
+            _ = cluster.ok(0, &["keyspace", "create", &format!("k{number}"), "--replicas=5"])
+        });
+        cluster.shows(0, &format!("quorate_replicas_quiescent {GROUPS}"));
+        // Among peers with equally long logs, a leader transfers its leadership to the one with the highest
+        // id.
+        let preferred = (0..5).max_by_key(|at| format!("{:0>16}", cluster.id(*at, 0))).expect("five members");
+        let _client = begin_slow_stop(&mut cluster, preferred);
+        let second = (preferred + 1) % 5;
+        cluster.stop(second);
+        let log = cluster.log(second);
+        assert!(log.contains("transferring the leadership"), "{log}");
+        assert!(!log.contains(&format!("transferring the leadership to member m{preferred}")), "{log}");
+    }
+
+    /// If a group has been idle since its election, it becomes quiescent just after the leader's quorum check
+    /// has marked all followers as inactive. The leader must still transfer its leadership when it stops.
+    #[test]
+    fn a_member_that_ends_hands_over_its_quiescent_groups() {
+        const GROUPS: usize = 24;
+        let mut cluster = start(3);
+        (0..GROUPS).for_each(|number| _ = cluster.ok(0, &["keyspace", "create", &format!("k{number}")]));
+        cluster.shows(0, &format!("quorate_replicas_quiescent {GROUPS}"));
+        let change = |number: &usize| format!("role or leader changed group=\"keyspace k{number}\"");
+        let before = cluster.log(0);
+        let last_change = |number: &usize| before.lines().rfind(|line| line.contains(&change(number)));
+        let leads = |number: &usize| last_change(number).is_some_and(|line| line.contains("role=Leader"));
+        let mut led = Vec::from_iter((0..GROUPS).filter(leads));
+        assert!(!led.is_empty(), "the member leads no keyspace");
+        cluster.stop(0);
+        let after = cluster.log(0).split_off(before.len());
+        led.retain(|number| !after.contains(&change(number)));
+        assert!(led.is_empty(), "the member has kept the keyspaces {led:?}");
+    }
 }

@@ -61,36 +61,6 @@ fn assert_names_the_limit(status: &Status) {
 }
 
 #[test]
-fn clients_that_do_not_read_make_room_for_one_that_does() {
-    let (cluster, runtime) = start(1);
-    runtime.block_on(async {
-        let modest = cluster.raw(0);
-        fill(&modest).await;
-        for consistency in ["", "any"] {
-            let careless =
-                (0..60).map(|_| with_small_windows(&cluster, 0).with("quorate-consistency", consistency));
-            let asked = JoinSet::from_iter(
-                careless.map(|it| async move { ask_without_reading(&it, everything()).await }),
-            );
-            modest.call(raw::put("a", "1")).await.expect("a small request");
-            let _unread = asked.join_all().await;
-            assert_eq!(modest.call(everything()).await.expect("a large request").kvs.len(), KEYS);
-        }
-    });
-    assert!(cluster.member(0).peak_memory_bytes() < LIMIT_BYTES);
-    let status = cluster.run(&[0], &["status"]);
-    assert!(
-        String::from_utf8_lossy(&status.stderr)
-            .contains("Short of memory for clients on m0: keyspace default"),
-        "{status:?}"
-    );
-    drop(runtime);
-    for budget in ["keyspace_request_bytes", "keyspace_response_bytes"] {
-        wait_until!(metric(&cluster, 0, "used", budget) == 0, TIMEOUT, "{budget} is not given back");
-    }
-}
-
-#[test]
 fn a_response_beyond_the_share_is_served_alone_and_one_beyond_the_memory_changes_nothing() {
     use pb::request_op::Request::{RequestDeleteRange, RequestPut, RequestRange};
     let (cluster, runtime) = start(1);
@@ -287,29 +257,6 @@ async fn ever_new_keys_stop_only_their_keyspace_and_only_until_it_is_compacted()
     put(33).await.expect("room until the next compaction");
 }
 
-#[tokio::test]
-async fn new_leases_do_not_keep_out_the_put_that_an_emptied_keyspace_needs() {
-    let cluster = Cluster::start(setup(1).flag("--index-memory=4MiB"));
-    let client = cluster.raw(0);
-    for number in 0..32 {
-        client.call(raw::put(format!("k{number}") + &".".repeat(100_000), "")).await.expect("there is room");
-    }
-    cluster.ok(0, &["del", "k", "--prefix"]);
-    cluster.ok(0, &["compact", "34"]);
-    let grant = pb::LeaseGrantRequest { ttl: 600, id: 0 };
-    wait_until!(client.call(grant).await.is_ok(), TIMEOUT, "the compaction has made no room");
-    let granting = JoinSet::from_iter(vec![client.clone(); 50].into_iter().map(|client| async move {
-        for _ in 0..1_000 {
-            client.call(grant).await?;
-        }
-        Ok::<(), Status>(())
-    }));
-    for result in granting.join_all().await {
-        assert!(result.expect_err("leases are limited").message().contains("--index-memory"));
-    }
-    client.call(raw::put("a", "")).await.expect("the put that lets the next compaction free the keys");
-}
-
 #[test]
 fn the_connections_follow_the_memory_or_their_flag_and_the_status_warns_of_them() {
     let (cluster, _) = start(1);
@@ -317,4 +264,64 @@ fn the_connections_follow_the_memory_or_their_flag_and_the_status_warns_of_them(
     let cluster = Cluster::start(setup(1).flag("--max-connections=40"));
     let _idle = [(); 30].map(|()| TcpStream::connect(("127.0.0.1", cluster.client_port(0))).expect("room"));
     wait_until!(findings(&cluster).contains("of 40 (client_connections)"), TIMEOUT, "no warning");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn new_leases_do_not_keep_out_the_put_that_an_emptied_keyspace_needs() {
+        let cluster = Cluster::start(setup(1).flag("--index-memory=4MiB"));
+        let client = cluster.raw(0);
+        for number in 0..32 {
+            client
+                .call(raw::put(format!("k{number}") + &".".repeat(100_000), ""))
+                .await
+                .expect("there is room");
+        }
+        cluster.ok(0, &["del", "k", "--prefix"]);
+        cluster.ok(0, &["compact", "34"]);
+        let grant = pb::LeaseGrantRequest { ttl: 600, id: 0 };
+        wait_until!(client.call(grant).await.is_ok(), TIMEOUT, "the compaction has made no room");
+        let granting = JoinSet::from_iter(vec![client.clone(); 50].into_iter().map(|client| async move {
+            for _ in 0..1_000 {
+                client.call(grant).await?;
+            }
+            Ok::<(), Status>(())
+        }));
+        for result in granting.join_all().await {
+            assert!(result.expect_err("leases are limited").message().contains("--index-memory"));
+        }
+        client.call(raw::put("a", "")).await.expect("the put that lets the next compaction free the keys");
+    }
+
+    #[test]
+    fn clients_that_do_not_read_make_room_for_one_that_does() {
+        let (cluster, runtime) = start(1);
+        runtime.block_on(async {
+            let modest = cluster.raw(0);
+            fill(&modest).await;
+            for consistency in ["", "any"] {
+                let careless =
+                    (0..60).map(|_| with_small_windows(&cluster, 0).with("quorate-consistency", consistency));
+                let asked = JoinSet::from_iter(
+                    careless.map(|it| async move { ask_without_reading(&it, everything()).await }),
+                );
+                modest.call(raw::put("a", "1")).await.expect("a small request");
+                let _unread = asked.join_all().await;
+                assert_eq!(modest.call(everything()).await.expect("a large request").kvs.len(), KEYS);
+            }
+        });
+        assert!(cluster.member(0).peak_memory_bytes() < LIMIT_BYTES);
+        let status = cluster.run(&[0], &["status"]);
+        assert!(
+            String::from_utf8_lossy(&status.stderr)
+                .contains("Short of memory for clients on m0: keyspace default"),
+            "{status:?}"
+        );
+        drop(runtime);
+        for budget in ["keyspace_request_bytes", "keyspace_response_bytes"] {
+            wait_until!(metric(&cluster, 0, "used", budget) == 0, TIMEOUT, "{budget} is not given back");
+        }
+    }
 }

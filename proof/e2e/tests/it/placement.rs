@@ -155,129 +155,6 @@ async fn wait_until_even(endpoint: &str, nodes: usize, keyspaces: usize) -> Dura
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn members_come_and_go_below_many_keyspaces() {
-    let keyspaces: usize =
-        std::env::var("QUORATE_TEST_KEYSPACES").map_or(12, |count| count.parse().expect("a number"));
-    let mut cluster = Cluster::found(setup(4).flag("--strict-reconfig-check=false"), 3);
-    let endpoint = cluster.endpoint(1);
-    (0..keyspaces).for_each(|at| _ = ok(&["keyspace", "create", &keyspace(at), "--endpoints", &endpoint]));
-    let connect = |at: usize| cluster.raw(at);
-    let writers = Writers {
-        members: Arc::new(Mutex::new((0..3).map(connect).collect())),
-        keyspaces,
-        over: Arc::default(),
-        acknowledged: Arc::default(),
-        failed: Arc::default(),
-    };
-    let tasks: Vec<_> = (0..WRITERS).map(|seed| tokio::spawn(writers.clone().write(seed))).collect();
-
-    let newcomer = connect(3);
-    cluster.grow(3, 1, &[0, 1, 2, 3]);
-    writers.members.lock().expect("a list").push(newcomer);
-    let joined = wait_until_even(&endpoint, 4, keyspaces).await;
-
-    let first = cluster.id(0, 1);
-    let begun = Instant::now();
-    ok(&["node", "drain", &first, "--endpoints", &endpoint]);
-    let drained = begun.elapsed();
-    wait_until_even(&endpoint, 3, keyspaces).await;
-    ok(&["member", "remove", &first, "--endpoints", &endpoint]);
-    cluster.ends_as_removed(0);
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    writers.over.store(true, Ordering::SeqCst);
-    for task in tasks {
-        task.await.expect("no panic");
-    }
-    let failed = writers.failed.lock().expect("a list").clone();
-    assert!(failed.is_empty(), "{} puts failed twice: {:?}", failed.len(), failed.first());
-
-    let acknowledged = writers.acknowledged.lock().expect("a set").clone();
-    for at in 0..keyspaces {
-        let request = raw::range("k", "l");
-        let found = cluster.raw(3).with_keyspace(&keyspace(at)).call(request).await.expect("a range");
-        let found: BTreeSet<&[u8]> = found.kvs.iter().map(|kv| &kv.key[..]).collect();
-        for (_, number) in acknowledged.range((at, 0)..(at + 1, 0)) {
-            assert!(found.contains(format!("k{number}").as_bytes()), "k{number} of {at} was acknowledged");
-        }
-    }
-    println!(
-        "{keyspaces} keyspaces, {} puts; joined after {joined:.1?}, drained after {drained:.1?}",
-        acknowledged.len()
-    );
-}
-
-/// The watch goes through one member. That member first has a replica, then loses it, and then gets one
-/// again.
-#[test]
-fn a_watch_misses_nothing_while_replicas_move() {
-    let cluster = start(4);
-    let (endpoint, all) = (cluster.endpoint(0), cluster.endpoints_of(&[0, 1, 2, 3]));
-    ok(&["keyspace", "create", "t", "--endpoints", &endpoint]);
-    let first = replicas(&endpoint, "t");
-    let ids: Vec<String> = (0..4).map(|at| cluster.id(at, 0)).collect();
-    let at = ids
-        .iter()
-        .position(|id| u64::from_str_radix(id, 16).is_ok_and(|id| id == first[0]))
-        .expect("a place");
-    let mut watch = quorate();
-    // Start the watch at revision 2, the first put, because the process may connect only after that put.
-    watch.args(["watch", "k", "--rev", "2", "--keyspace", "t", "--endpoints", &cluster.endpoint(at)]);
-    let mut watch = Process::start(&mut watch);
-    let mut number = 0;
-    let mut put = |count| {
-        for _ in 0..count {
-            number += 1;
-            ok(&["put", "k", &format!("value {number}"), "--keyspace", "t", "--endpoints", &all]);
-        }
-    };
-    for round in 0..4 {
-        put(5);
-        let others = ids.iter().filter(|id| round % 2 == 1 || **id != ids[at]).take(3).map(String::as_str);
-        let words: Vec<&str> = ["keyspace", "move", "t"].into_iter().chain(others).collect();
-        std::thread::scope(|scope| {
-            scope.spawn(|| ok(&[&words[..], &["--endpoints", &endpoint]].concat()));
-            put(10);
-        });
-    }
-    put(1);
-    watch.prints(&format!("value {number}\n"));
-    let seen = watch.output();
-    let seen: Vec<&str> = seen.lines().filter(|line| line.starts_with("value ")).collect();
-    let expected: Vec<String> = (1..=number).map(|number| format!("value {number}")).collect();
-    assert_eq!(seen, expected);
-}
-
-/// The only replica of a keyspace is on a member that restarts. Another member must hold a call
-/// for that keyspace until the restarted member accepts calls, which it does only once it has
-/// started all its replicas.
-#[test]
-fn a_call_waits_for_a_member_that_restarts() {
-    // A longer election timeout lengthens the request timeout, which must cover the pause below and the
-    // restart.
-    let mut cluster = Cluster::start(setup(3).flag("--election-timeout=3000"));
-    let endpoint = cluster.endpoint(0);
-    // These keyspaces make the restart take longer: their replicas are started before that of `t`.
-    for number in 0..40 {
-        ok(&["keyspace", "create", &format!("before-{number}"), "--endpoints", &endpoint]);
-    }
-    ok(&["keyspace", "create", "t", "--replicas", "1", "--endpoints", &endpoint]);
-    ok(&["put", "k", "v", "--keyspace", "t", "--endpoints", &endpoint]);
-    let [holder] = replicas(&endpoint, "t")[..] else { panic!("more than one replica") };
-    let is_holder = |at: &usize| cluster.id(*at, 0) == format!("{holder:x}");
-    let at = (0..3).find(is_holder).expect("one of the members");
-    cluster.stop(at);
-    let other = cluster.endpoint((at + 1) % 3);
-    let words = ["get", "k", "--keyspace", "t", "--command-timeout=30s", "--endpoints", &other];
-    let read = std::thread::scope(|scope| {
-        let read = scope.spawn(|| ok(&words));
-        std::thread::sleep(Duration::from_millis(2500));
-        cluster.restart(at);
-        read.join().expect("it is answered")
-    });
-    assert_eq!(read, "k\nv\n");
-}
-
 #[test]
 fn what_cannot_be_moved_is_refused() {
     let cluster = start(1);
@@ -297,4 +174,136 @@ fn what_cannot_be_moved_is_refused() {
     ok(&["node", "zone", &own, "cellar", "--endpoints", &endpoint]);
     let listed = json(&endpoint, &["node", "list"]);
     assert_eq!((&listed["nodes"][0]["zone"], &listed["nodes"][0]["replicas"]), (&"cellar".into(), &1.into()));
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn members_come_and_go_below_many_keyspaces() {
+        let keyspaces: usize =
+            std::env::var("QUORATE_TEST_KEYSPACES").map_or(12, |count| count.parse().expect("a number"));
+        let mut cluster = Cluster::found(setup(4).flag("--strict-reconfig-check=false"), 3);
+        let endpoint = cluster.endpoint(1);
+        (0..keyspaces)
+            .for_each(|at| _ = ok(&["keyspace", "create", &keyspace(at), "--endpoints", &endpoint]));
+        let connect = |at: usize| cluster.raw(at);
+        let writers = Writers {
+            members: Arc::new(Mutex::new((0..3).map(connect).collect())),
+            keyspaces,
+            over: Arc::default(),
+            acknowledged: Arc::default(),
+            failed: Arc::default(),
+        };
+        let tasks: Vec<_> = (0..WRITERS).map(|seed| tokio::spawn(writers.clone().write(seed))).collect();
+
+        let newcomer = connect(3);
+        cluster.grow(3, 1, &[0, 1, 2, 3]);
+        writers.members.lock().expect("a list").push(newcomer);
+        let joined = wait_until_even(&endpoint, 4, keyspaces).await;
+
+        let first = cluster.id(0, 1);
+        let begun = Instant::now();
+        ok(&["node", "drain", &first, "--endpoints", &endpoint]);
+        let drained = begun.elapsed();
+        wait_until_even(&endpoint, 3, keyspaces).await;
+        ok(&["member", "remove", &first, "--endpoints", &endpoint]);
+        cluster.ends_as_removed(0);
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        writers.over.store(true, Ordering::SeqCst);
+        for task in tasks {
+            task.await.expect("no panic");
+        }
+        let failed = writers.failed.lock().expect("a list").clone();
+        assert!(failed.is_empty(), "{} puts failed twice: {:?}", failed.len(), failed.first());
+
+        let acknowledged = writers.acknowledged.lock().expect("a set").clone();
+        for at in 0..keyspaces {
+            let request = raw::range("k", "l");
+            let found = cluster.raw(3).with_keyspace(&keyspace(at)).call(request).await.expect("a range");
+            let found: BTreeSet<&[u8]> = found.kvs.iter().map(|kv| &kv.key[..]).collect();
+            for (_, number) in acknowledged.range((at, 0)..(at + 1, 0)) {
+                assert!(
+                    found.contains(format!("k{number}").as_bytes()),
+                    "k{number} of {at} was acknowledged"
+                );
+            }
+        }
+        println!(
+            "{keyspaces} keyspaces, {} puts; joined after {joined:.1?}, drained after {drained:.1?}",
+            acknowledged.len()
+        );
+    }
+
+    /// The only replica of a keyspace is on a member that restarts. Another member must hold a call
+    /// for that keyspace until the restarted member accepts calls, which it does only once it has
+    /// started all its replicas.
+    #[test]
+    fn a_call_waits_for_a_member_that_restarts() {
+        // A longer election timeout lengthens the request timeout, which must cover the pause below and the
+        // restart.
+        let mut cluster = Cluster::start(setup(3).flag("--election-timeout=3000"));
+        let endpoint = cluster.endpoint(0);
+        // These keyspaces make the restart take longer: their replicas are started before that of `t`.
+        for number in 0..40 {
+            ok(&["keyspace", "create", &format!("before-{number}"), "--endpoints", &endpoint]);
+        }
+        ok(&["keyspace", "create", "t", "--replicas", "1", "--endpoints", &endpoint]);
+        ok(&["put", "k", "v", "--keyspace", "t", "--endpoints", &endpoint]);
+        let [holder] = replicas(&endpoint, "t")[..] else { panic!("more than one replica") };
+        let is_holder = |at: &usize| cluster.id(*at, 0) == format!("{holder:x}");
+        let at = (0..3).find(is_holder).expect("one of the members");
+        cluster.stop(at);
+        let other = cluster.endpoint((at + 1) % 3);
+        let words = ["get", "k", "--keyspace", "t", "--command-timeout=30s", "--endpoints", &other];
+        let read = std::thread::scope(|scope| {
+            let read = scope.spawn(|| ok(&words));
+            std::thread::sleep(Duration::from_millis(2500));
+            cluster.restart(at);
+            read.join().expect("it is answered")
+        });
+        assert_eq!(read, "k\nv\n");
+    }
+
+    /// The watch goes through one member. That member first has a replica, then loses it, and then gets one
+    /// again.
+    #[test]
+    fn a_watch_misses_nothing_while_replicas_move() {
+        let cluster = start(4);
+        let (endpoint, all) = (cluster.endpoint(0), cluster.endpoints_of(&[0, 1, 2, 3]));
+        ok(&["keyspace", "create", "t", "--endpoints", &endpoint]);
+        let first = replicas(&endpoint, "t");
+        let ids: Vec<String> = (0..4).map(|at| cluster.id(at, 0)).collect();
+        let at = ids
+            .iter()
+            .position(|id| u64::from_str_radix(id, 16).is_ok_and(|id| id == first[0]))
+            .expect("a place");
+        let mut watch = quorate();
+        // Start the watch at revision 2, the first put, because the process may connect only after that put.
+        watch.args(["watch", "k", "--rev", "2", "--keyspace", "t", "--endpoints", &cluster.endpoint(at)]);
+        let mut watch = Process::start(&mut watch);
+        let mut number = 0;
+        let mut put = |count| {
+            for _ in 0..count {
+                number += 1;
+                ok(&["put", "k", &format!("value {number}"), "--keyspace", "t", "--endpoints", &all]);
+            }
+        };
+        for round in 0..4 {
+            put(5);
+            let others =
+                ids.iter().filter(|id| round % 2 == 1 || **id != ids[at]).take(3).map(String::as_str);
+            let words: Vec<&str> = ["keyspace", "move", "t"].into_iter().chain(others).collect();
+            std::thread::scope(|scope| {
+                scope.spawn(|| ok(&[&words[..], &["--endpoints", &endpoint]].concat()));
+                put(10);
+            });
+        }
+        put(1);
+        watch.prints(&format!("value {number}\n"));
+        let seen = watch.output();
+        let seen: Vec<&str> = seen.lines().filter(|line| line.starts_with("value ")).collect();
+        let expected: Vec<String> = (1..=number).map(|number| format!("value {number}")).collect();
+        assert_eq!(seen, expected);
+    }
 }

@@ -177,32 +177,36 @@ fn compare(got: &(String, Option<u64>), due: &(String, Option<u64>), what: &str)
     assert!(got.1.is_none() || due.1.is_none() || got.1 == due.1, "{what}: auth revision {got:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn users_and_alarms_come_with_a_snapshot_to_etcd_and_back() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let saved = directory.path().join("saved.db");
+mod long {
+    use super::*;
 
-    let old = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
-    declare(&old.endpoint(0)).await;
-    save(&old.endpoint(0), &saved).await;
-    let due = access(&old.endpoint(0)).await;
-    for told in ["empty keyed root u", "member_id: 7", "u z: PermissionDenied", "u k/1: 1, done"] {
-        assert!(due.0.contains(told), "{told}: {}", due.0);
-    }
-    compare(&access(&restored(1, &saved).endpoint(0)).await, &due, "restored here");
+    #[tokio::test(flavor = "multi_thread")]
+    async fn users_and_alarms_come_with_a_snapshot_to_etcd_and_back() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let saved = directory.path().join("saved.db");
 
-    for binary in etcd::find() {
-        let theirs = Etcd::start_restored(&binary, Some(&saved));
-        compare(&access(&theirs.endpoint()).await, &due, &format!("restored by etcd {}", theirs.version));
-        let theirs = Etcd::start(&binary);
-        declare(&theirs.endpoint()).await;
-        let back = directory.path().join("back.db");
-        save(&theirs.endpoint(), &back).await;
-        let due = access(&theirs.endpoint()).await;
-        compare(
-            &access(&restored(1, &back).endpoint(0)).await,
-            &due,
-            &format!("from etcd {}", theirs.version),
-        );
+        let old = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
+        declare(&old.endpoint(0)).await;
+        save(&old.endpoint(0), &saved).await;
+        let due = access(&old.endpoint(0)).await;
+        for told in ["empty keyed root u", "member_id: 7", "u z: PermissionDenied", "u k/1: 1, done"] {
+            assert!(due.0.contains(told), "{told}: {}", due.0);
+        }
+        compare(&access(&restored(1, &saved).endpoint(0)).await, &due, "restored here");
+
+        for binary in etcd::find() {
+            let theirs = Etcd::start_restored(&binary, Some(&saved));
+            compare(&access(&theirs.endpoint()).await, &due, &format!("restored by etcd {}", theirs.version));
+            let theirs = Etcd::start(&binary);
+            declare(&theirs.endpoint()).await;
+            let back = directory.path().join("back.db");
+            save(&theirs.endpoint(), &back).await;
+            let due = access(&theirs.endpoint()).await;
+            compare(
+                &access(&restored(1, &back).endpoint(0)).await,
+                &due,
+                &format!("from etcd {}", theirs.version),
+            );
+        }
     }
 }

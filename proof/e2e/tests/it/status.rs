@@ -201,28 +201,6 @@ fn topics_and_caches_that_lack_disk_space_fail_the_status() {
 }
 
 #[test]
-fn a_member_with_a_full_disk_is_named_and_no_other_may_stop() {
-    let mut cluster = Cluster::prepare(setup(3).with_caches());
-    let Some(disk) = Tmpfs::mount(&cluster.data_dir(0), DISK_BYTES) else { return };
-    cluster.start_all();
-    cluster.await_level();
-    succeeds(&cluster, &format!("cache create jobs --memory 64MB --port {}", cluster.cache_port(0)));
-    succeeds(&cluster, "node can-stop m1");
-    leave_free(&cluster, 0, &disk, 12 << 20);
-    says(&cluster, &[1], "node can-stop m1", 1, "do not stop m1");
-    says(&cluster, &[1], "status", 0, "Too few current replicas: cache jobs.");
-
-    leave_free(&cluster, 0, &disk, 3 << 20);
-    let dropout = "m0 has dropped out: its disk is full.";
-    assert_no_loss(&says(&cluster, &[1], "status", 1, dropout));
-    says(&cluster, &[0], "node can-stop m1", 1, dropout);
-    says(&cluster, &[0], "node can-stop m0", 0, dropout);
-    says(&cluster, &[0], "recover m0", 1, "member m0 runs, so it is not lost");
-    cluster.shows(1, "quorate_cluster_dropouts{cause=\"disk-full\"} 1");
-    cluster.kill(0);
-}
-
-#[test]
 fn a_keyspace_whose_clients_have_moved_fails_no_check() {
     let cluster = Cluster::start(setup(1));
     succeeds(&cluster, "keyspace create old");
@@ -231,4 +209,30 @@ fn a_keyspace_whose_clients_have_moved_fails_no_check() {
     let line = format!("follow --from {at} --from-keyspace old --to {at} --to-keyspace new --switch");
     crate::common::ok(&words(&line));
     says(&cluster, &[0], "status", 0, "Closed by `quorate follow --switch`: keyspace old.");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_member_with_a_full_disk_is_named_and_no_other_may_stop() {
+        let mut cluster = Cluster::prepare(setup(3).with_caches());
+        let Some(disk) = Tmpfs::mount(&cluster.data_dir(0), DISK_BYTES) else { return };
+        cluster.start_all();
+        cluster.await_level();
+        succeeds(&cluster, &format!("cache create jobs --memory 64MB --port {}", cluster.cache_port(0)));
+        succeeds(&cluster, "node can-stop m1");
+        leave_free(&cluster, 0, &disk, 12 << 20);
+        says(&cluster, &[1], "node can-stop m1", 1, "do not stop m1");
+        says(&cluster, &[1], "status", 0, "Too few current replicas: cache jobs.");
+
+        leave_free(&cluster, 0, &disk, 3 << 20);
+        let dropout = "m0 has dropped out: its disk is full.";
+        assert_no_loss(&says(&cluster, &[1], "status", 1, dropout));
+        says(&cluster, &[0], "node can-stop m1", 1, dropout);
+        says(&cluster, &[0], "node can-stop m0", 0, dropout);
+        says(&cluster, &[0], "recover m0", 1, "member m0 runs, so it is not lost");
+        cluster.shows(1, "quorate_cluster_dropouts{cause=\"disk-full\"} 1");
+        cluster.kill(0);
+    }
 }

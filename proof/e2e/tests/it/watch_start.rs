@@ -26,18 +26,6 @@ async fn watch_and_write(endpoint: String, key: String) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_sees_every_write_after_its_headers_as_in_etcd() {
-    let ours = start(1);
-    let genuine: Vec<Etcd> = etcd::find().iter().map(|binary| Etcd::start(binary)).collect();
-    for endpoint in genuine.iter().map(Etcd::endpoint).chain([ours.endpoint(0)]) {
-        let clients = (0..8).map(|key| tokio::spawn(watch_and_write(endpoint.clone(), key.to_string())));
-        for client in clients.collect::<Vec<_>>() {
-            client.await.expect("no write is missed");
-        }
-    }
-}
-
 /// A client may wait for the response headers before it sends its first request. With etcd such a client
 /// would hang, but earlier releases of Quorate serve it, so this release must, too.
 #[tokio::test(flavor = "multi_thread")]
@@ -49,4 +37,20 @@ async fn a_client_may_wait_for_the_headers_before_its_first_request() {
     let path = "/etcdserverpb.Watch/Watch".parse().expect("a path");
     let headers = grpc.streaming(tonic::Request::new(pending::<Outgoing>()), path, Untyped);
     timeout(TIMEOUT, headers).await.expect("in time").expect("a stream");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_watch_sees_every_write_after_its_headers_as_in_etcd() {
+        let ours = start(1);
+        let genuine: Vec<Etcd> = etcd::find().iter().map(|binary| Etcd::start(binary)).collect();
+        for endpoint in genuine.iter().map(Etcd::endpoint).chain([ours.endpoint(0)]) {
+            let clients = (0..8).map(|key| tokio::spawn(watch_and_write(endpoint.clone(), key.to_string())));
+            for client in clients.collect::<Vec<_>>() {
+                client.await.expect("no write is missed");
+            }
+        }
+    }
 }

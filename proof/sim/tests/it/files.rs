@@ -171,18 +171,6 @@ fn find(plant: Plant, property: &str) -> Failure {
 }
 
 #[test]
-fn every_planted_bug_is_found() {
-    let all = Plant::ALL.iter().filter(|plant| plant.protocols().contains(&Protocol::Files));
-    assert!(all.eq(PLANTED.iter().map(|(plant, ..)| plant)), "every bug must have a row");
-    for &(plant, property) in PLANTED {
-        let options = Options { plant: None, ..find(plant, property).options };
-        if options.plan != Plan::default() {
-            assert_eq!(run(&options, None).failure, None, "with the settings and the seed of {plant:?}");
-        }
-    }
-}
-
-#[test]
 fn the_run_of_a_planted_bug_is_shrunk_and_traced() {
     let failure = find(Plant::AckBeforeSync, "Durable");
     let shrunk = shrink(&failure, Effort { events: 30_000, time: None, jobs: 2 }, &mut |_, _| {});
@@ -280,5 +268,17 @@ mod long {
             !missing.is_empty()
         });
         assert!(missing.is_empty(), "no run had {missing:?}");
+    }
+
+    #[test]
+    fn every_planted_bug_is_found() {
+        let all = Plant::ALL.iter().filter(|plant| plant.protocols().contains(&Protocol::Files));
+        assert!(all.eq(PLANTED.iter().map(|(plant, ..)| plant)), "every bug must have a row");
+        for &(plant, property) in PLANTED {
+            let options = Options { plant: None, ..find(plant, property).options };
+            if options.plan != Plan::default() {
+                assert_eq!(run(&options, None).failure, None, "with the settings and the seed of {plant:?}");
+            }
+        }
     }
 }

@@ -91,16 +91,6 @@ fn find(plant: Plant, property: &str) -> Failure {
 }
 
 #[test]
-fn every_planted_bug_is_found_by_a_seed_that_passes_without_it() {
-    let all = Plant::ALL.iter().filter(|plant| plant.protocols().contains(&Protocol::Topics));
-    assert!(all.eq(PLANTED.iter().map(|(plant, _)| plant)), "every bug must have a row");
-    for &(plant, property) in PLANTED {
-        let found = find(plant, property);
-        assert_eq!(run(&Options { plant: None, ..found.options }, None).failure, None, "without {plant:?}");
-    }
-}
-
-#[test]
 fn the_run_of_a_planted_bug_is_shrunk() {
     let (plant, property) = PLANTED[1];
     let failure = find(plant, property);
@@ -177,5 +167,19 @@ mod long {
             }
         }
         panic!("no run had {missing:?}");
+    }
+
+    #[test]
+    fn every_planted_bug_is_found_by_a_seed_that_passes_without_it() {
+        let all = Plant::ALL.iter().filter(|plant| plant.protocols().contains(&Protocol::Topics));
+        assert!(all.eq(PLANTED.iter().map(|(plant, _)| plant)), "every bug must have a row");
+        for &(plant, property) in PLANTED {
+            let found = find(plant, property);
+            assert_eq!(
+                run(&Options { plant: None, ..found.options }, None).failure,
+                None,
+                "without {plant:?}"
+            );
+        }
     }
 }

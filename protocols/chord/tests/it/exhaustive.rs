@@ -435,11 +435,6 @@ const FOUR: Scenario = Scenario { members: &[10, 20, 30, 50], joiners: &[40], lo
 const SINGLE: Scenario = Scenario { successors: 1, losses: 2, ..THREE };
 
 #[test]
-fn one_joins_a_ring_of_four_and_one_fails() {
-    sound(FOUR);
-}
-
-#[test]
 fn one_of_a_ring_of_four_leaves() {
     sound(Scenario { graceful: true, joiners: &[], ..FOUR });
 }
@@ -475,5 +470,10 @@ mod long {
         sound(Scenario { joiners: &[40], ..SINGLE });
         sound(Scenario { joiners: &[40], graceful: true, ..SINGLE });
         sound(Scenario { losses: 1, ..SINGLE });
+    }
+
+    #[test]
+    fn one_joins_a_ring_of_four_and_one_fails() {
+        sound(FOUR);
     }
 }

@@ -62,20 +62,6 @@ fn storm<R: Rules, const SUCCESSORS: usize>(seed: u64, changes: u64) -> World<R>
     world
 }
 
-#[test]
-fn within_the_assumptions_the_invariant_always_holds() {
-    for seed in 0..16 {
-        let mut world = storm::<Corrected, SUCCESSORS>(seed, 40);
-        world.run(600);
-        assert_eq!(world.wrong, None, "seed {seed}");
-        assert!(ideal(&world.views(), SUCCESSORS), "seed {seed}: {:#?}", world.views());
-        let (found, right, _) = world.ask_around(50, Manner::Iterative);
-        assert_eq!((found, right), (50, 50), "seed {seed}");
-        let (found, right, _) = world.ask_around(50, Manner::Recursive);
-        assert_eq!((found, right), (50, 50), "seed {seed}");
-    }
-}
-
 /// Finds the first seed whose run with random faults fails under the rules `R` but passes under the correct
 /// rules. Returns that seed and the violation.
 fn first_wrong<R: Rules, const SUCCESSORS: usize>() -> (u64, String) {
@@ -204,4 +190,22 @@ fn keys_follow_a_ring_that_grows_and_shrinks_to_one() {
     let changes: Vec<_> =
         places.clone().map(|place| (true, place)).chain(places.map(|place| (false, place))).collect();
     assert!(keys_follow(9, &changes) >= 200, "all that the first had went to others, and came back");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn within_the_assumptions_the_invariant_always_holds() {
+        for seed in 0..16 {
+            let mut world = storm::<Corrected, SUCCESSORS>(seed, 40);
+            world.run(600);
+            assert_eq!(world.wrong, None, "seed {seed}");
+            assert!(ideal(&world.views(), SUCCESSORS), "seed {seed}: {:#?}", world.views());
+            let (found, right, _) = world.ask_around(50, Manner::Iterative);
+            assert_eq!((found, right), (50, 50), "seed {seed}");
+            let (found, right, _) = world.ask_around(50, Manner::Recursive);
+            assert_eq!((found, right), (50, 50), "seed {seed}");
+        }
+    }
 }

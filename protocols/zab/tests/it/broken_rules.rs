@@ -150,14 +150,6 @@ fn reading_before_the_own_entry_is_seen() {
     Bug::ReadsBeforeItsEntry.fails_script("read_before_noop.txt", &[early]);
 }
 
-#[test]
-fn changing_voters_without_the_joint_step_is_caught() {
-    let demand = "expected members 1 1 4 5 from 1 2 3, but it is '1 4 5'";
-    Bug::SkipsJoint.fails_script("joint_needs_both.txt", &[demand]);
-    let properties = [&LOST[..], &["ElectionSafety"]].concat();
-    Bug::SkipsJoint.fails_chaos(&properties);
-}
-
 /// Beginning a membership change before the previous one is committed is harmless in Zab; `docs/learn/zab.md`
 /// explains why. The script only shows that the behaviour differs.
 #[test]
@@ -180,4 +172,16 @@ fn hosts_that_send_early_or_forget_are_caught() {
     assert_chaos_fails::<Adapter>(Some(Planted::SendsEarly), &["Durable before sent"]);
     let properties = ["votes for", "ElectionSafety", "goes back", "joined"];
     assert_chaos_fails::<Adapter>(Some(Planted::ForgetsPromise), &properties);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn changing_voters_without_the_joint_step_is_caught() {
+        let demand = "expected members 1 1 4 5 from 1 2 3, but it is '1 4 5'";
+        Bug::SkipsJoint.fails_script("joint_needs_both.txt", &[demand]);
+        let properties = [&LOST[..], &["ElectionSafety"]].concat();
+        Bug::SkipsJoint.fails_chaos(&properties);
+    }
 }

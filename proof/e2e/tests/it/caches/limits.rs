@@ -138,35 +138,6 @@ fn only_unlock_enables_a_disabled_default_user() {
     assert_eq!(Redis::at(&cluster, 0).call("SET a 1"), "OK");
 }
 
-/// The cache retains more log entries for followers than the log's rewrite budget allows it to copy to a
-/// newer segment. The old segments must still be freed.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_large_idle_cache_does_not_make_the_log_grow_for_ever() {
-    const SEGMENT_MIB: usize = 34;
-    let segments = format!("--wal-segment-bytes={}", SEGMENT_MIB << 20);
-    let cluster = Cluster::start(crate::common::setup(1).flag(&segments).flag("--cache-memory=2GB"));
-    let port = cluster.cache_port(0);
-    json(&cluster, 0, &format!("cache create jobs --memory 1GB --no-password --port {port}"));
-    let value = "x".repeat(1 << 20);
-    for key in 0..2 * SEGMENT_MIB {
-        assert_eq!(retry(&cluster, 0, &format!("SET {key} {value}")), "OK");
-    }
-    let segments = || {
-        let files = std::fs::read_dir(cluster.data_dir(0).join("wal")).expect("the log");
-        let paths = files.flatten().map(|file| file.path());
-        paths.filter(|path| path.extension().is_some_and(|extension| extension == "log"))
-    };
-    let newest = segments().max().expect("a segment");
-    let member = cluster.raw(0);
-    for _ in 0..20 * SEGMENT_MIB {
-        if !newest.exists() {
-            return;
-        }
-        member.call(raw::put("key", value.as_str())).await.expect("a put");
-    }
-    panic!("the log has grown to {} segments", segments().count());
-}
-
 #[test]
 fn clients_that_do_not_read_cost_a_worker_no_job() {
     let cluster = start(setup(1), "--durability none");
@@ -199,5 +170,38 @@ fn transactions_that_fill_the_budget_of_before_images_all_complete() {
             let [.., Frame::Array(_), Frame::Array(figures)] = &replies else { panic!("{replies:?}") };
             assert!(!figures.iter().any(|it| matches!(it, Frame::Integer(18_000_000..))), "{figures:?}");
         }
+    }
+}
+
+mod long {
+    use super::*;
+
+    /// The cache retains more log entries for followers than the log's rewrite budget allows it to copy to a
+    /// newer segment. The old segments must still be freed.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_large_idle_cache_does_not_make_the_log_grow_for_ever() {
+        const SEGMENT_MIB: usize = 34;
+        let segments = format!("--wal-segment-bytes={}", SEGMENT_MIB << 20);
+        let cluster = Cluster::start(crate::common::setup(1).flag(&segments).flag("--cache-memory=2GB"));
+        let port = cluster.cache_port(0);
+        json(&cluster, 0, &format!("cache create jobs --memory 1GB --no-password --port {port}"));
+        let value = "x".repeat(1 << 20);
+        for key in 0..2 * SEGMENT_MIB {
+            assert_eq!(retry(&cluster, 0, &format!("SET {key} {value}")), "OK");
+        }
+        let segments = || {
+            let files = std::fs::read_dir(cluster.data_dir(0).join("wal")).expect("the log");
+            let paths = files.flatten().map(|file| file.path());
+            paths.filter(|path| path.extension().is_some_and(|extension| extension == "log"))
+        };
+        let newest = segments().max().expect("a segment");
+        let member = cluster.raw(0);
+        for _ in 0..20 * SEGMENT_MIB {
+            if !newest.exists() {
+                return;
+            }
+            member.call(raw::put("key", value.as_str())).await.expect("a put");
+        }
+        panic!("the log has grown to {} segments", segments().count());
     }
 }

@@ -100,32 +100,37 @@ async fn clients_move_to_a_distant_target() {
     switch_with_distant(1).await;
 }
 
-/// One after the other, the calls for these leases would take longer than the time to live of [`KEPT`].
-#[tokio::test(flavor = "multi_thread")]
-async fn ended_leases_are_revoked_at_a_target_that_is_always_behind_while_a_short_one_is_renewed() {
-    let [old, new] = [0, 1].map(|_| start(1));
-    let [from, to] = [&old, &new].map(|cluster| cluster.endpoint(0));
-    let source = raw::at(&from);
-    let ending = 100..200;
-    for id in ending.clone() {
-        source.call(pb::LeaseGrantRequest { id, ttl: 600 }).await.expect("a lease");
+mod long {
+    use super::*;
+
+    /// One after the other, the calls for these leases would take longer than the time to live of [`KEPT`].
+    #[tokio::test(flavor = "multi_thread")]
+    async fn ended_leases_are_revoked_at_a_target_that_is_always_behind_while_a_short_one_is_renewed() {
+        let [old, new] = [0, 1].map(|_| start(1));
+        let [from, to] = [&old, &new].map(|cluster| cluster.endpoint(0));
+        let source = raw::at(&from);
+        let ending = 100..200;
+        for id in ending.clone() {
+            source.call(pb::LeaseGrantRequest { id, ttl: 600 }).await.expect("a lease");
+        }
+        source.call(pb::PutRequest { lease: ending.start, ..raw::put("leased", "") }).await.expect("a put");
+        Follower::start(&from, &to).stop();
+        grant_kept(&from).await;
+        let place = watch::Sender::new(from.clone());
+        let keeper = tokio::spawn(keep_alive(place.subscribe()));
+        source.call(pb::PutRequest { lease: KEPT, ..raw::put("kept", "") }).await.expect("a put");
+        let writer = keep_ahead(&from, &to);
+        for id in ending.clone() {
+            source.call(pb::LeaseRevokeRequest { id }).await.expect("revoked");
+        }
+        assert_eq!(leases(&to).await, Vec::from_iter(ending));
+        let follower =
+            Process::start(quorate().args(["follow", "--from", &from, "--to", &distant(&to).await]));
+        wait_until!(leases(&to).await == [KEPT], TIMEOUT, "{}", follower.everything());
+        writer.abort();
+        let _ = writer.await;
+        level(&from, &to).await;
+        place.send_replace(String::new());
+        keeper.await.expect("the lease was always there");
     }
-    source.call(pb::PutRequest { lease: ending.start, ..raw::put("leased", "") }).await.expect("a put");
-    Follower::start(&from, &to).stop();
-    grant_kept(&from).await;
-    let place = watch::Sender::new(from.clone());
-    let keeper = tokio::spawn(keep_alive(place.subscribe()));
-    source.call(pb::PutRequest { lease: KEPT, ..raw::put("kept", "") }).await.expect("a put");
-    let writer = keep_ahead(&from, &to);
-    for id in ending.clone() {
-        source.call(pb::LeaseRevokeRequest { id }).await.expect("revoked");
-    }
-    assert_eq!(leases(&to).await, Vec::from_iter(ending));
-    let follower = Process::start(quorate().args(["follow", "--from", &from, "--to", &distant(&to).await]));
-    wait_until!(leases(&to).await == [KEPT], TIMEOUT, "{}", follower.everything());
-    writer.abort();
-    let _ = writer.await;
-    level(&from, &to).await;
-    place.send_replace(String::new());
-    keeper.await.expect("the lease was always there");
 }

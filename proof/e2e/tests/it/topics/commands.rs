@@ -197,39 +197,6 @@ fn check_skipped_offsets(cluster: &Cluster, at: usize, partition: u64) {
     assert_eq!(Vec::from_iter(records.iter().map(|record| record.offset)), [offset]);
 }
 
-#[test]
-fn topics_are_recovered_after_two_of_five_members_are_lost() {
-    let mut cluster = start(5);
-    fill(&cluster);
-    // `silent` makes linearizable reads, which ensure that the member's replicas have caught up.
-    for at in 0..5 {
-        wait_until!(silent(&cluster, at) == Some(BTreeSet::new()), TIMEOUT, "m{at} lags");
-    }
-    // Find a second member that shares some shards with member 0.
-    let with_both = |other: usize| Some((other, with_replicas(&cluster, &[0, other], 2)));
-    let (other, stopped) = (1..5).filter_map(with_both).find(|(_, it)| !it.is_empty()).expect("a pair");
-    let left = if other == 1 { 2 } else { 1 };
-    cluster.kill(0);
-    cluster.kill(other);
-    cluster.await_write(&[left]);
-    let cluster = &cluster;
-    wait_until!(silent(cluster, left).as_ref() == Some(&stopped), TIMEOUT, "{:?}", silent(cluster, left));
-    let count = format!("{} shard{} of topics", stopped.len(), if stopped.len() == 1 { "" } else { "s" });
-    let status = || said(cluster, left, "status");
-    wait_until!(status().contains(&format!("is left: {count}")), TIMEOUT, "{}", status());
-    assert!(status().contains("consumer groups in these shards do not serve"), "{}", status());
-    let removal = || said(cluster, left, "member remove m0");
-    wait_until!(removal().contains(&count), TIMEOUT, "{}", removal());
-    assert_eq!(shown(cluster, left, "topic reset-lost --apply --force")["shards"], json!([]));
-
-    let plan = cluster.retry(&[left], &words(&format!("recover m0 m{other} --apply")), TIMEOUT);
-    let rebuilt = plan.lines().filter(|line| line.starts_with("Continues") && line.ends_with(" of topics"));
-    assert!(rebuilt.count() == stopped.len() && plan.contains("1,000,000,000,000"), "{plan}");
-    let numbers: String = (0..12).map(|number| format!("{number}\n")).collect();
-    assert_eq!(cluster.retry(&[left], &words("topic read t"), TIMEOUT), numbers);
-    check_skipped_offsets(cluster, left, *stopped.first().expect("a partition"));
-}
-
 /// Picks a consumer group that is in the same shard as `partition`, and commits offset 1 for that group in
 /// all partitions of `t`. Returns the group's name.
 fn commit_everywhere(cluster: &Cluster, partition: u64) -> String {
@@ -241,55 +208,100 @@ fn commit_everywhere(cluster: &Cluster, partition: u64) -> String {
     group
 }
 
-#[test]
-fn shards_without_a_replica_are_given_up_and_lost_records_are_named() {
-    let mut cluster = start(2);
-    cluster.retry(&[0], &words("replicas 1 --force"), TIMEOUT);
-    fill(&cluster);
-    let kept = with_replicas(&cluster, &[0], 1);
-    let lost = with_replicas(&cluster, &[0], 0);
-    let group = commit_everywhere(&cluster, *kept.first().expect("a partition"));
-    // Write one segment to each partition in `kept`. The segment's volume may be on either member.
-    let large = format!("{}\n", "x".repeat(200_000)).repeat(6);
-    kept.iter().for_each(|number| pipe(&cluster, &format!("topic write t --partition {number}"), &large));
-    wait_until!(blocks(&cluster, 0) + blocks(&cluster, 1) >= kept.len() as u64, TIMEOUT, "no offload");
-    cluster.kill(1);
-    cluster.kill(0);
-    cluster.launch_with(0, &["--force-new-cluster"]);
-    cluster.member_mut(0).ends_with(1, &["nothing has changed", "6 shards of topics"]);
-    cluster.bury(0);
-    cluster.launch_with(0, &["--force-new-cluster", "--surviving-members=m0"]);
-    cluster.await_ready(0);
+mod long {
+    use super::*;
 
-    let cluster = &cluster;
-    wait_until!(said(cluster, 0, "status").contains("quorate topic reset-lost"), TIMEOUT, "no advice");
-    let silent_groups = || shown(cluster, 0, "files status")["members"][0]["silent_buckets"].to_string();
-    wait_until!(silent_groups().contains("shard/"), TIMEOUT, "{}", silent_groups());
-    let plan = shown(cluster, 0, "topic reset-lost");
-    assert_eq!(plan["topics"], json!([{ "name": "t", "partitions": lost }]));
-    assert_eq!(shown(cluster, 0, "topic reset-lost --apply")["shards"], plan["shards"]);
-    assert_eq!(shown(cluster, 0, "topic reset-lost")["shards"], json!([]));
-    wait_until!(silent(cluster, 0) == Some(BTreeSet::new()), TIMEOUT, "{:?}", silent(cluster, 0));
-    wait_until!(silent_groups() == "[]", TIMEOUT, "{}", silent_groups());
-    let mut kafka = client(cluster, &[0]);
-    for index in 0..12 {
-        assert_eq!(kafka.committed(&group, "t", index), i64::from(kept.contains(&(index as u64))), "{index}");
-    }
-    let emptied = lost.first().expect("a partition");
-    ok(cluster, 0, &format!("topic write t --partition {emptied} new"));
-    assert_eq!(shown(cluster, 0, &format!("topic read t --partition {emptied}"))["offset"], 0);
+    #[test]
+    fn shards_without_a_replica_are_given_up_and_lost_records_are_named() {
+        let mut cluster = start(2);
+        cluster.retry(&[0], &words("replicas 1 --force"), TIMEOUT);
+        fill(&cluster);
+        let kept = with_replicas(&cluster, &[0], 1);
+        let lost = with_replicas(&cluster, &[0], 0);
+        let group = commit_everywhere(&cluster, *kept.first().expect("a partition"));
+        // Write one segment to each partition in `kept`. The segment's volume may be on either member.
+        let large = format!("{}\n", "x".repeat(200_000)).repeat(6);
+        kept.iter().for_each(|number| pipe(&cluster, &format!("topic write t --partition {number}"), &large));
+        wait_until!(blocks(&cluster, 0) + blocks(&cluster, 1) >= kept.len() as u64, TIMEOUT, "no offload");
+        cluster.kill(1);
+        cluster.kill(0);
+        cluster.launch_with(0, &["--force-new-cluster"]);
+        cluster.member_mut(0).ends_with(1, &["nothing has changed", "6 shards of topics"]);
+        cluster.bury(0);
+        cluster.launch_with(0, &["--force-new-cluster", "--surviving-members=m0"]);
+        cluster.await_ready(0);
 
-    let losses = shown(cluster, 0, "files lost");
-    assert_eq!(losses["failures"], json!([]));
-    for &number in &kept {
-        let read = format!("topic read t --partition {number} --limit 1");
-        let Some(range) = items(&losses["records"]).find(|range| range["partition"] == number) else {
-            assert_eq!(ok(cluster, 0, &read), format!("{number}\n"));
-            continue;
-        };
-        assert_eq!(json!([range["topic"], range["start_offset"], range["end_offset"]]), json!(["t", 0, 6]));
-        assert_refused(cluster, 0, &read, "no member that answers has the records");
-        assert_eq!(ok(cluster, 0, &format!("{read} --from 6")).len(), 200_001);
+        let cluster = &cluster;
+        wait_until!(said(cluster, 0, "status").contains("quorate topic reset-lost"), TIMEOUT, "no advice");
+        let silent_groups = || shown(cluster, 0, "files status")["members"][0]["silent_buckets"].to_string();
+        wait_until!(silent_groups().contains("shard/"), TIMEOUT, "{}", silent_groups());
+        let plan = shown(cluster, 0, "topic reset-lost");
+        assert_eq!(plan["topics"], json!([{ "name": "t", "partitions": lost }]));
+        assert_eq!(shown(cluster, 0, "topic reset-lost --apply")["shards"], plan["shards"]);
+        assert_eq!(shown(cluster, 0, "topic reset-lost")["shards"], json!([]));
+        wait_until!(silent(cluster, 0) == Some(BTreeSet::new()), TIMEOUT, "{:?}", silent(cluster, 0));
+        wait_until!(silent_groups() == "[]", TIMEOUT, "{}", silent_groups());
+        let mut kafka = client(cluster, &[0]);
+        for index in 0..12 {
+            assert_eq!(
+                kafka.committed(&group, "t", index),
+                i64::from(kept.contains(&(index as u64))),
+                "{index}"
+            );
+        }
+        let emptied = lost.first().expect("a partition");
+        ok(cluster, 0, &format!("topic write t --partition {emptied} new"));
+        assert_eq!(shown(cluster, 0, &format!("topic read t --partition {emptied}"))["offset"], 0);
+
+        let losses = shown(cluster, 0, "files lost");
+        assert_eq!(losses["failures"], json!([]));
+        for &number in &kept {
+            let read = format!("topic read t --partition {number} --limit 1");
+            let Some(range) = items(&losses["records"]).find(|range| range["partition"] == number) else {
+                assert_eq!(ok(cluster, 0, &read), format!("{number}\n"));
+                continue;
+            };
+            assert_eq!(
+                json!([range["topic"], range["start_offset"], range["end_offset"]]),
+                json!(["t", 0, 6])
+            );
+            assert_refused(cluster, 0, &read, "no member that answers has the records");
+            assert_eq!(ok(cluster, 0, &format!("{read} --from 6")).len(), 200_001);
+        }
+        check_skipped_offsets(cluster, 0, *kept.first().expect("a partition"));
     }
-    check_skipped_offsets(cluster, 0, *kept.first().expect("a partition"));
+
+    #[test]
+    fn topics_are_recovered_after_two_of_five_members_are_lost() {
+        let mut cluster = start(5);
+        fill(&cluster);
+        // `silent` makes linearizable reads, which ensure that the member's replicas have caught up.
+        for at in 0..5 {
+            wait_until!(silent(&cluster, at) == Some(BTreeSet::new()), TIMEOUT, "m{at} lags");
+        }
+        // Find a second member that shares some shards with member 0.
+        let with_both = |other: usize| Some((other, with_replicas(&cluster, &[0, other], 2)));
+        let (other, stopped) = (1..5).filter_map(with_both).find(|(_, it)| !it.is_empty()).expect("a pair");
+        let left = if other == 1 { 2 } else { 1 };
+        cluster.kill(0);
+        cluster.kill(other);
+        cluster.await_write(&[left]);
+        let cluster = &cluster;
+        wait_until!(silent(cluster, left).as_ref() == Some(&stopped), TIMEOUT, "{:?}", silent(cluster, left));
+        let count = format!("{} shard{} of topics", stopped.len(), if stopped.len() == 1 { "" } else { "s" });
+        let status = || said(cluster, left, "status");
+        wait_until!(status().contains(&format!("is left: {count}")), TIMEOUT, "{}", status());
+        assert!(status().contains("consumer groups in these shards do not serve"), "{}", status());
+        let removal = || said(cluster, left, "member remove m0");
+        wait_until!(removal().contains(&count), TIMEOUT, "{}", removal());
+        assert_eq!(shown(cluster, left, "topic reset-lost --apply --force")["shards"], json!([]));
+
+        let plan = cluster.retry(&[left], &words(&format!("recover m0 m{other} --apply")), TIMEOUT);
+        let rebuilt =
+            plan.lines().filter(|line| line.starts_with("Continues") && line.ends_with(" of topics"));
+        assert!(rebuilt.count() == stopped.len() && plan.contains("1,000,000,000,000"), "{plan}");
+        let numbers: String = (0..12).map(|number| format!("{number}\n")).collect();
+        assert_eq!(cluster.retry(&[left], &words("topic read t"), TIMEOUT), numbers);
+        check_skipped_offsets(cluster, left, *stopped.first().expect("a partition"));
+    }
 }

@@ -32,48 +32,6 @@ fn flip_a_bit(file: &Path) {
 }
 
 #[test]
-fn a_second_run_copies_only_what_is_new_and_a_prune_keeps_what_is_needed() {
-    let store = single();
-    // Write more objects than one page of a backup lists. Some objects are stored in blocks, the others
-    // inline.
-    let size = |number| if number % 10 == 0 { 200_000 } else { 6000 };
-    let mut objects: Objects = (0..1200).map(|number| (format!("{number:04}"), size(number))).collect();
-    store.fill(BUCKET, &objects);
-    let (folder, first) = back_up(&store.cluster);
-    let whole = size_of(&folder);
-    let changed: Objects = objects.iter().step_by(101).map(|(key, size)| (key.clone(), size + 1)).collect();
-    store.fill(BUCKET, &changed);
-    objects.extend(changed);
-    let (_, second) = back_up(&store.cluster);
-    let copied = second["copied_bytes"].as_u64().expect("bytes");
-    assert!(size_of(&folder) - whole < whole / 20 && copied < whole / 20, "{first} {second}");
-
-    let pool = folder.join("blobs");
-    assert_eq!(files_in(&pool).len(), 1212);
-    assert!(ok(&["backup", "prune", text(&folder), "--keep-days=1"]).starts_with("Deleted 0 runs"));
-    let aside = folder.join("aside");
-    std::fs::rename(&pool, &aside).expect("moved");
-    fails(&store.cluster, &["backup", "prune", text(&folder), "--keep=1"], &["nothing is deleted"]);
-    std::fs::rename(&aside, &pool).expect("moved");
-    assert!(ok(&["backup", "prune", text(&folder), "--keep=1"]).starts_with("Deleted 1 run "));
-    assert_eq!(files_in(&pool).len(), 1200);
-    ok(&["backup", "verify", text(&folder)]);
-
-    // A restore that was killed resumes when the command is repeated.
-    let target = blank(1);
-    let mut restore = begin(&target.cluster, &["restore", text(&folder)]);
-    wait_until!(
-        target.files_dir(0).exists() && size_of(&target.files_dir(0)) > 1 << 20,
-        TIMEOUT,
-        "{}",
-        restore.said()
-    );
-    restore.kill();
-    target.cluster.ok(0, &["restore", text(&folder)]);
-    target.verify(0, BUCKET, &objects);
-}
-
-#[test]
 fn damage_is_found_and_costs_only_the_objects_that_it_touches() {
     let store = single();
     let mut objects = small_blobs("sound", 5);
@@ -116,50 +74,6 @@ fn damage_is_found_and_costs_only_the_objects_that_it_touches() {
     assert!(refused(&["backup", "verify", dir], 1).contains("\"large\""));
     back_up(&store.cluster);
     ok(&["backup", "verify", dir]);
-}
-
-#[test]
-fn runs_that_fail_are_killed_or_overlap_harm_no_other() {
-    let mut store = Store::of(Cluster::start(Store::setup(3, "raft")));
-    let objects = small_blobs("object", 40);
-    store.fill(BUCKET, &objects);
-    let cluster = &mut store.cluster;
-    cluster.ok(0, &["keyspace", "create", "alone", "--replicas=1"]);
-    cluster.ok(0, &["keyspace", "create", "later"]);
-    let shown = json(&cluster.ok(0, &["keyspace", "show", "alone", "-w=json"]));
-    let holder = format!("{:x}", shown["keyspaces"][0]["replicas"][0].as_u64().expect("an id"));
-    if holder != cluster.id(2, 0) {
-        cluster.ok(0, &["keyspace", "move", "alone", "m2", "--force"]);
-    }
-    let folder = cluster.home().join("backups");
-    let dir = text(&folder);
-    for mut run in [(); 2].map(|()| begin(cluster, &["backup", dir])) {
-        run.ends_with(0, &[]);
-    }
-
-    cluster.kill(2);
-    cluster.await_write(&[0]);
-    // Start a backup that cannot finish: its standard error is a full pipe, so printing its progress blocks.
-    let (_unread, stderr) = full_pipe();
-    let mut command = quorate();
-    command.args(["backup", dir, "--endpoints", &cluster.endpoint(0)]);
-    let mut killed = command.stderr(stderr).spawn().expect("the binary starts");
-    wait_until!(fs::read_dir(folder.join("runs")).expect("runs").count() == 3, TIMEOUT, "it has not begun");
-    let mut prune = begin(cluster, &["backup", "prune", dir, "--keep=1"]);
-    prune.says("waiting for another command");
-    assert_eq!(states(&folder), ["complete"; 2]);
-    killed.kill().and_then(|()| killed.wait()).expect("it ends");
-    prune.ends_with(0, &[]);
-    assert_eq!(fs::read_dir(folder.join("runs")).expect("runs").count(), 1);
-
-    fails(cluster, &["backup", dir, "--command-timeout=2s"], &["all is saved but keyspace alone\n"]);
-    ok(&["backup", "prune", dir, "--keep=1"]);
-    assert_eq!(states(&folder), ["complete", "incomplete"]);
-    ok(&["backup", "verify", dir]);
-    let target = blank(1);
-    fails(&target.cluster, &["restore", dir], &["--run", "not restored: keyspace alone\n"]);
-    target.cluster.ok(0, &["get", "a", "--keyspace=later"]);
-    target.verify(0, BUCKET, &objects);
 }
 
 #[test]
@@ -253,4 +167,100 @@ fn a_run_that_lacks_a_lost_object_does_not_stop_a_prune() {
     fails(&store.cluster, &["backup", text(&folder)], &["1 blob could not be read"]);
     ok(&["backup", "prune", text(&folder), "--keep=1"]);
     assert_eq!(states(&folder), ["complete", "incomplete"]);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_second_run_copies_only_what_is_new_and_a_prune_keeps_what_is_needed() {
+        let store = single();
+        // Write more objects than one page of a backup lists. Some objects are stored in blocks, the others
+        // inline.
+        let size = |number| if number % 10 == 0 { 200_000 } else { 6000 };
+        let mut objects: Objects = (0..1200).map(|number| (format!("{number:04}"), size(number))).collect();
+        store.fill(BUCKET, &objects);
+        let (folder, first) = back_up(&store.cluster);
+        let whole = size_of(&folder);
+        let changed: Objects =
+            objects.iter().step_by(101).map(|(key, size)| (key.clone(), size + 1)).collect();
+        store.fill(BUCKET, &changed);
+        objects.extend(changed);
+        let (_, second) = back_up(&store.cluster);
+        let copied = second["copied_bytes"].as_u64().expect("bytes");
+        assert!(size_of(&folder) - whole < whole / 20 && copied < whole / 20, "{first} {second}");
+
+        let pool = folder.join("blobs");
+        assert_eq!(files_in(&pool).len(), 1212);
+        assert!(ok(&["backup", "prune", text(&folder), "--keep-days=1"]).starts_with("Deleted 0 runs"));
+        let aside = folder.join("aside");
+        std::fs::rename(&pool, &aside).expect("moved");
+        fails(&store.cluster, &["backup", "prune", text(&folder), "--keep=1"], &["nothing is deleted"]);
+        std::fs::rename(&aside, &pool).expect("moved");
+        assert!(ok(&["backup", "prune", text(&folder), "--keep=1"]).starts_with("Deleted 1 run "));
+        assert_eq!(files_in(&pool).len(), 1200);
+        ok(&["backup", "verify", text(&folder)]);
+
+        // A restore that was killed resumes when the command is repeated.
+        let target = blank(1);
+        let mut restore = begin(&target.cluster, &["restore", text(&folder)]);
+        wait_until!(
+            target.files_dir(0).exists() && size_of(&target.files_dir(0)) > 1 << 20,
+            TIMEOUT,
+            "{}",
+            restore.said()
+        );
+        restore.kill();
+        target.cluster.ok(0, &["restore", text(&folder)]);
+        target.verify(0, BUCKET, &objects);
+    }
+
+    #[test]
+    fn runs_that_fail_are_killed_or_overlap_harm_no_other() {
+        let mut store = Store::of(Cluster::start(Store::setup(3, "raft")));
+        let objects = small_blobs("object", 40);
+        store.fill(BUCKET, &objects);
+        let cluster = &mut store.cluster;
+        cluster.ok(0, &["keyspace", "create", "alone", "--replicas=1"]);
+        cluster.ok(0, &["keyspace", "create", "later"]);
+        let shown = json(&cluster.ok(0, &["keyspace", "show", "alone", "-w=json"]));
+        let holder = format!("{:x}", shown["keyspaces"][0]["replicas"][0].as_u64().expect("an id"));
+        if holder != cluster.id(2, 0) {
+            cluster.ok(0, &["keyspace", "move", "alone", "m2", "--force"]);
+        }
+        let folder = cluster.home().join("backups");
+        let dir = text(&folder);
+        for mut run in [(); 2].map(|()| begin(cluster, &["backup", dir])) {
+            run.ends_with(0, &[]);
+        }
+
+        cluster.kill(2);
+        cluster.await_write(&[0]);
+        // Start a backup that cannot finish: its standard error is a full pipe, so printing its progress
+        // blocks.
+        let (_unread, stderr) = full_pipe();
+        let mut command = quorate();
+        command.args(["backup", dir, "--endpoints", &cluster.endpoint(0)]);
+        let mut killed = command.stderr(stderr).spawn().expect("the binary starts");
+        wait_until!(
+            fs::read_dir(folder.join("runs")).expect("runs").count() == 3,
+            TIMEOUT,
+            "it has not begun"
+        );
+        let mut prune = begin(cluster, &["backup", "prune", dir, "--keep=1"]);
+        prune.says("waiting for another command");
+        assert_eq!(states(&folder), ["complete"; 2]);
+        killed.kill().and_then(|()| killed.wait()).expect("it ends");
+        prune.ends_with(0, &[]);
+        assert_eq!(fs::read_dir(folder.join("runs")).expect("runs").count(), 1);
+
+        fails(cluster, &["backup", dir, "--command-timeout=2s"], &["all is saved but keyspace alone\n"]);
+        ok(&["backup", "prune", dir, "--keep=1"]);
+        assert_eq!(states(&folder), ["complete", "incomplete"]);
+        ok(&["backup", "verify", dir]);
+        let target = blank(1);
+        fails(&target.cluster, &["restore", dir], &["--run", "not restored: keyspace alone\n"]);
+        target.cluster.ok(0, &["get", "a", "--keyspace=later"]);
+        target.verify(0, BUCKET, &objects);
+    }
 }
