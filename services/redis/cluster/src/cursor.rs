@@ -31,7 +31,7 @@ impl Cursor {
         let index = (number >> (POSITION_BITS + STAMP_BITS)) as usize;
         if index >= shards.len() || number != 0 && (number >> POSITION_BITS) % (1 << STAMP_BITS) != stamp {
             return Err(
-                "ERR invalid cursor: slots have moved since this scan began; start again with cursor 0",
+                "ERR invalid cursor: slots or leaders have moved during this scan; start again with cursor 0",
             );
         }
         let position = u64::from(number as u32) * KEY_CURSOR_STEP;

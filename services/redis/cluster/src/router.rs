@@ -121,6 +121,8 @@ pub struct Router {
     watch: Option<Watch>,
     /// A request of `CLIENT CACHING`, which goes to the shard of the next command.
     caching: Option<Bytes>,
+    /// The shard of the last `SCAN`, and when that was planned.
+    scanned: Option<(ShardId, u64)>,
     muting: Muting,
     retry: Option<Retry>,
     /// A reply that waits for [`Router::on_shared`].
@@ -160,6 +162,7 @@ impl Router {
             transaction: None,
             watch: None,
             caching: None,
+            scanned: None,
             muting: Muting::default(),
             retry: None,
             unshared: None,

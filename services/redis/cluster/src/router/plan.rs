@@ -166,8 +166,10 @@ impl Router {
             _ => return None,
         };
         let node = self.topology.redirect(slot)?;
-        let suits_replica = command.is_read() && self.identity.is_read_only() || command.name == "ssubscribe";
-        let is_served = suits_replica && node.member == self.topology.own_master();
+        let is_replica_read = command.is_read() && self.identity.is_read_only();
+        let suits_replica = is_replica_read || command.name == "ssubscribe";
+        let is_served = suits_replica && node.member == self.topology.own_master()
+            || is_replica_read && self.has_just_scanned(slot);
         (!is_served).then(|| error(format!("MOVED {slot} {}:{}", node.host, node.port)))
     }
 

@@ -18,7 +18,7 @@ use crate::frames::{self, error};
 use crate::merge::Merge;
 use crate::round::{Finish, Shape};
 use crate::rules::Scope;
-use crate::topology::ShardId;
+use crate::topology::{ShardId, TIMEOUT_MS};
 
 /// Bounds the time for which splitting a request delays the other clients of a thread.
 const MAX_SPLIT_KEYS: usize = 100_000;
@@ -107,6 +107,14 @@ impl Router {
         words[1] = &position[..];
         self.add_job(Finish::Merge(Merge::Scan(cursor)));
         self.add_guarded_part(shard, frames::request(&words), request);
+        self.scanned = Some((shard, self.now_ms));
+    }
+
+    /// Returns true if the client may just have got a key of this slot from `SCAN`. Tools such as
+    /// `redis-cli --bigkeys` read those keys at the same node after `READONLY`, and follow no redirection.
+    pub(super) fn has_just_scanned(&self, slot: u16) -> bool {
+        let shard = self.topology.shard_of(slot);
+        self.scanned.is_some_and(|(scanned, at_ms)| scanned == shard && self.now_ms < at_ms + TIMEOUT_MS)
     }
 
     /// Makes one request for each slot of a request's keys, if its command allows that.

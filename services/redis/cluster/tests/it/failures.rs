@@ -55,6 +55,27 @@ fn a_node_still_scans_a_shard_that_it_has_just_ceased_to_lead() {
 }
 
 #[test]
+fn keys_that_a_former_leader_has_scanned_can_be_read_there() {
+    let mut world = World::new(false);
+    world.set_leader(0, Some(2));
+    world.set_leader(1, Some(1));
+    world.check(1, "SET c 1", "OK");
+    world.set_leader(1, Some(3));
+    let mut cursor = "0".to_owned();
+    for _ in 0..10 {
+        let reply = world.ask(1, &format!("SCAN {cursor}"));
+        if reply.contains('c') {
+            break;
+        }
+        cursor = reply.chars().skip(1).take_while(char::is_ascii_digit).collect();
+    }
+    let moved = "MOVED 7365 fd00::3:6379";
+    world.check(1, "GET c; READONLY; GET c; DEL c", &format!("{moved}; OK; 1; {moved}"));
+    world.now_ms += 7_000;
+    world.check(1, "GET c", moved);
+}
+
+#[test]
 fn clients_log_in_without_the_first_shard() {
     let mut world = World::new(true);
     world.configure("requirepass", "p");
