@@ -42,6 +42,9 @@ mod long {
     #[test]
     fn a_follower_that_was_away_gets_only_what_it_missed() {
         let (mut store, mut objects) = beyond_memory();
+        // A replica resumes from its checkpoint, and gets the whole state if that lacks half of the changes.
+        let unsaved = || metric(&store.cluster, 2, r#"quorate_budget_used{budget="unsaved_bytes"}"#);
+        wait_until!(unsaved() == 0, TIMEOUT, "{} bytes are not saved", unsaved());
         store.cluster.kill(2);
         let before = store.cluster.log(2).len();
         for name in (0..50).map(long_name) {
