@@ -319,7 +319,9 @@ fn a_cache_can_take_all_memory_of_unequal_members() {
 }
 
 mod long {
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
+
+    use rustix::time::{ClockId, clock_gettime};
 
     use super::*;
     use crate::world::sizing::traffic;
@@ -358,6 +360,11 @@ mod long {
         assert!(five.keyspace_put.bytes < 1.1 * three.keyspace_put.bytes, "{three:?} {five:?}");
     }
 
+    /// Returns the processor time that this thread has used, which other load on the machine does not change.
+    fn processor_time() -> Duration {
+        Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("a duration")
+    }
+
     #[test]
     fn a_full_directory_on_a_hundred_members_is_planned_quickly() {
         let mut fleet = Fleet::drawn(1, &Vec::from_iter((0..100).map(|at| DISK << (at % 2))));
@@ -365,9 +372,9 @@ mod long {
         let ids = fleet.create(Keyspace, 9_000, 0..GIB);
         fleet.loads.extend(ids.iter().step_by(30).map(|id| (*id, BUSY)));
         let mut times = Vec::from_iter((0..60).map(|_| {
-            let began = Instant::now();
+            let before = processor_time();
             fleet.round();
-            began.elapsed()
+            processor_time() - before
         }));
         times.sort_unstable();
         println!("a round with all reports takes {:?}, and at most {:?}", times[30], times[59]);
