@@ -36,6 +36,10 @@ const START: &str = "<!doctype html><meta charset=\"utf-8\"><title>Quorate</titl
 pub const TARGET_MISSING: &str =
     "Rust cannot build for the browser yet: rustup target add wasm32-unknown-unknown";
 
+/// Keeps link-time optimisation from inlining, which makes similar functions differ and the download a fifth
+/// larger. The number cancels LLVM's bonus of 15,000 for a function with a single caller.
+const NO_INLINING: &str = "-Cllvm-args=-inline-threshold=-14990";
+
 const PORT: u16 = 8931;
 
 /// Builds the lab's web page, and serves it until Ctrl-C. With `--build`, it only builds the page.
@@ -62,13 +66,8 @@ pub fn build() -> Result<(), String> {
     if !has_target() {
         return Err(TARGET_MISSING.to_owned());
     }
-    let mut arguments = vec!["build", "--locked", "--lib", "--profile", "web", "--target-dir", "target"];
-    arguments.extend(selection());
-    let status = cargo::command(&arguments).env("RUSTC", compiler()).status();
-    if !status.map_err(|error| format!("cannot run cargo: {error}"))?.success() {
-        return Err("the lab's WebAssembly modules do not compile".to_owned());
-    }
     for (package, module) in MODULES {
+        compile(package)?;
         let built = format!("target/{TARGET}/web/{}.wasm", package.replace('-', "_"));
         let linked =
             fs::read(root().join(&built)).map_err(|error| format!("cannot read {built}: {error}"))?;
@@ -88,6 +87,17 @@ pub fn build() -> Result<(), String> {
     }
     files::copy_into(&page.join("files"))?;
     fs::write(page.join("index.html"), START).map_err(|error| format!("cannot write {OUTPUT}: {error}"))
+}
+
+/// Compiles one module. Cargo does link-time optimisation only if the crate is not also built as an rlib.
+fn compile(package: &str) -> Result<(), String> {
+    let mut arguments = vec!["rustc", "--locked", "--package", package, "--lib", "--crate-type", "cdylib"];
+    arguments.extend(["--profile", "web", "--target", TARGET, "--target-dir", "target", "--", NO_INLINING]);
+    let status = cargo::command(&arguments).env("RUSTC", compiler()).status();
+    match status.map_err(|error| format!("cannot run cargo: {error}"))?.success() {
+        true => Ok(()),
+        false => Err("the lab's WebAssembly modules do not compile".to_owned()),
+    }
 }
 
 /// Returns Cargo's `--package` and `--target` arguments for building the lab's WebAssembly modules.

@@ -1,10 +1,13 @@
-//! Makes a WebAssembly module a smaller download: merges its identical functions, and sorts the others.
+//! Makes a WebAssembly module a smaller download: merges its identical functions, and orders the others.
 //!
 //! Much of the simulator's module is instances of `BTreeMap` and of sorting. They differ in few bytes, and
 //! compress far better side by side. The linker can do neither step, and `wasm-opt` would be another tool to
-//! install. Link-time optimisation makes the download larger, because inlining destroys the similarity.
+//! install.
 //!
-//! Only the indexes of functions change. A function pointer is a slot of the table, and stays distinct.
+//! Only the indexes of functions and the hints on alignment change. A function pointer is a slot of the
+//! table, and stays distinct.
+
+mod similarity;
 
 const HEADER: &[u8] = b"\0asm\x01\0\0\0";
 
@@ -26,9 +29,12 @@ pub fn compact(module: &[u8]) -> Option<Vec<u8>> {
     }
     let section = |id| sections.iter().find(|section| section.0 == id).map(|section| Reader(section.1));
     let types = section(FUNCTIONS)?.list(Reader::number)?;
-    let bodies = section(CODE)?.list(|code| Text::of_body(code.sized()?))?;
+    let bodies = section(CODE)?.list(|code| without_alignments(code.sized()?))?;
+    let bodies: Vec<Text> = bodies.iter().map(|body| Text::of_body(body)).collect::<Option<_>>()?;
     let mut functions = Vec::from_iter(bodies.into_iter().zip(types));
-    let indexes = merge(&mut functions)?;
+    let merged = merge(&mut functions)?;
+    let moved = reorder(&mut functions)?;
+    let indexes = Vec::from_iter(merged.iter().map(|index| moved[*index]));
     let mut out = HEADER.to_vec();
     for (id, bytes) in sections {
         let list = |item: fn(&Function) -> Vec<u8>| {
@@ -48,26 +54,58 @@ pub fn compact(module: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
+/// Sets the alignment of all loads and stores to one byte. It is only a hint, which changes no result.
+fn without_alignments(body: &[u8]) -> Option<Vec<u8>> {
+    let mut changed = body.to_vec();
+    let mut input = Reader(body);
+    input.list(|locals| locals.skip_numbers(2))?;
+    while !input.0.is_empty() {
+        if let [0x28..=0x3e, 1..=3, ..] = input.0 {
+            changed[body.len() - input.0.len() + 1] = 0;
+        }
+        let is_call = input.instruction()?;
+        input.skip_numbers(is_call.into())?;
+    }
+    Some(changed)
+}
+
 /// A body, and the index of its type.
 type Function<'a> = (Text<'a>, usize);
 
-/// Sorts and merges the functions, and returns the new index of each. Merging can make the callers identical,
-/// so it is repeated.
+/// Sorts and merges the functions, and returns the new index of each.
+///
+/// All functions begin in one class, which is split until its members call the same classes. Unlike repeated
+/// merging, this also finds identical functions that are recursive, as those of sorting are.
 fn merge(functions: &mut Vec<Function>) -> Option<Vec<usize>> {
-    let mut indexes = Vec::from_iter(0..functions.len());
+    let mut classes = vec![0; functions.len()];
+    let mut count = 0;
     loop {
-        let before = functions.clone();
-        functions.sort();
-        functions.dedup();
-        let moved = Vec::from_iter(before.iter().map(|old| functions.partition_point(|new| new < old)));
-        indexes.iter_mut().for_each(|index| *index = moved[*index]);
-        for (body, _) in functions.iter_mut() {
-            body.renumber(&moved)?;
+        let mut renumbered = functions.clone();
+        for (body, _) in &mut renumbered {
+            body.renumber(&classes)?;
         }
-        if functions.len() == before.len() {
-            return Some(indexes);
+        let keys = Vec::from_iter(classes.iter().copied().zip(renumbered));
+        let mut sorted = keys.clone();
+        sorted.sort();
+        sorted.dedup();
+        if std::mem::replace(&mut count, sorted.len()) == sorted.len() {
+            *functions = sorted.into_iter().map(|(_, function)| function).collect();
+            return Some(classes);
         }
+        classes = keys.iter().map(|key| sorted.partition_point(|other| other < key)).collect();
     }
+}
+
+/// Puts similar functions side by side, and returns the new index of each.
+fn reorder(functions: &mut Vec<Function>) -> Option<Vec<usize>> {
+    let order = similarity::order(&Vec::from_iter(functions.iter().map(|(body, _)| body.to_bytes())));
+    let mut indexes = vec![0; order.len()];
+    order.iter().enumerate().for_each(|(new, old)| indexes[*old] = new);
+    *functions = order.iter().map(|old| functions[*old].clone()).collect();
+    for (body, _) in functions {
+        body.renumber(&indexes)?;
+    }
+    Some(indexes)
 }
 
 /// Bytes that refer to functions. Between any two `parts` stands one of `indexes`.
@@ -221,7 +259,21 @@ mod tests {
         let constant = [0x41, 0x10];
         let before =
             module(&[(0, constant), (1, constant), (0, constant), (0, [0x10, 0]), (0, [0x10, 2])], 4);
-        assert_eq!(compact(&before), Some(module(&[(0, [0x10, 1]), (0, constant), (1, constant)], 0)));
+        assert_eq!(compact(&before), Some(module(&[(1, constant), (0, constant), (0, [0x10, 1])], 2)));
+    }
+
+    #[test]
+    fn identical_recursive_functions_are_merged_but_not_those_that_reach_different_ones() {
+        let call = |index| (0, [0x10, index]);
+        assert_eq!(compact(&module(&[call(0), call(1)], 1)), Some(module(&[call(0)], 0)));
+        let distinct = module(&[call(1), call(2), (0, [0x41, 1]), call(4), call(5), (0, [0x41, 2])], 0);
+        assert_eq!(compact(&distinct).map(|module| module.len()), Some(distinct.len()));
+    }
+
+    #[test]
+    fn only_the_alignment_of_a_load_is_cleared() {
+        let body = |alignment| vec![0, 0x10, 0x28, 0x02, 0x40, 0x28, alignment, 2, 0x0b, 0x0b];
+        assert_eq!(without_alignments(&body(2)), Some(body(0)));
     }
 
     #[test]
