@@ -11,22 +11,27 @@
 //! | 4 | the block's CRC-32C, little-endian |
 //!
 //! `reed-solomon-simd` promises the same parity in all its versions only for multiples of 64 bytes. Given a
-//! wrong fragment, it returns wrong bytes without an error. So every decoded block is checked against the
-//! trailer, and other subsets of the fragments are tried until one passes.
+//! wrong fragment, decoding returns wrong bytes without an error. So every decoded block is checked against
+//! the trailer, and other subsets of the fragments are tried until one passes.
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
+mod reconstruction;
+
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::cell::LazyCell;
 use core::fmt;
 use core::ops::Range;
 
 use bytes::Bytes;
-use quorate_crc::crc32c;
+use quorate_crc::{crc32c, crc32c_append};
 pub use quorate_directory::Code;
-use reed_solomon_simd::{ReedSolomonDecoder, ReedSolomonEncoder};
+use reed_solomon_simd::ReedSolomonEncoder;
+
+use reconstruction::Reconstruction;
 
 const ALIGNMENT_BYTES: usize = 64;
 
@@ -105,8 +110,16 @@ pub fn encode(code: Code, block: &[u8]) -> Vec<Bytes> {
 /// # Errors
 /// Fails unless at least `k` of the fragments are right.
 pub fn decode(code: Code, fragments: &Fragments) -> Result<Bytes, DecodeError> {
-    let all =
-        Vec::from_iter(fragments.range(..code.width()).map(|(position, bytes)| (*position, &bytes[..])));
+    decode_parts(code, fragments).map(|parts| parts.concat().into())
+}
+
+/// Like [`decode`], but returns the block in consecutive parts, none of them empty. A data fragment is not
+/// copied.
+///
+/// # Errors
+/// Fails unless at least `k` of the fragments are right.
+pub fn decode_parts(code: Code, fragments: &Fragments) -> Result<Vec<Bytes>, DecodeError> {
+    let all = Vec::from_iter(fragments.range(..code.width()).map(|(position, bytes)| (*position, bytes)));
     if all.len() < code.data().into() {
         return Err(DecodeError::TooFewFragments);
     }
@@ -118,47 +131,28 @@ pub fn decode(code: Code, fragments: &Fragments) -> Result<Bytes, DecodeError> {
 }
 
 /// Decodes exactly `k` fragments. Returns `None` if one of them is wrong.
-fn decode_exactly(code: Code, fragments: &[(u8, &[u8])]) -> Option<Bytes> {
+fn decode_exactly(code: Code, fragments: &[(u8, &Bytes)]) -> Option<Vec<Bytes>> {
     let trailer = fragments.first()?.1.last_chunk::<TRAILER_BYTES>()?;
     let [length, checksum] = [0, 1].map(|at| u32::from_le_bytes(trailer.as_chunks().0[at]));
-    let mut parts = BTreeMap::new();
-    for (position, fragment) in fragments {
-        parts.insert(usize::from(*position), fragment.strip_suffix(trailer)?);
-    }
+    let length = length as usize;
+    let present: Vec<&[u8]> =
+        fragments.iter().map(|(_, it)| it.strip_suffix(trailer)).collect::<Option<_>>()?;
     // The first comparison keeps a claimed length from overflowing.
-    let size = parts.values().next()?.len();
-    let fits = length as usize <= size.saturating_mul(code.data().into())
-        && size == part_bytes(code, length as usize);
-    if !fits || parts.values().any(|part| part.len() != size) {
+    let size = present[0].len();
+    let fits = length <= size.saturating_mul(code.data().into()) && size == part_bytes(code, length);
+    if !fits || present.iter().any(|part| part.len() != size) {
         return None;
     }
-    let mut block = join(code, size, &parts)?;
-    block.truncate(length as usize);
-    (crc32c(&block) == checksum).then(|| block.into())
-}
-
-/// Concatenates the data parts, and computes the missing ones from the parity.
-fn join(code: Code, size: usize, parts: &BTreeMap<usize, &[u8]>) -> Option<Vec<u8>> {
-    let data = usize::from(code.data());
-    let mut block = Vec::with_capacity(data * size);
-    if parts.range(data..).next().is_none() {
-        parts.values().for_each(|part| block.extend_from_slice(part));
-        return Some(block);
+    let reconstruction =
+        LazyCell::new(|| Reconstruction::new(code, fragments.iter().map(|(position, _)| *position)));
+    let mut parts = Vec::new();
+    for (position, range) in locate(code, length, 0..length) {
+        parts.push(match fragments.iter().find(|(other, _)| *other == position) {
+            Some((_, fragment)) => fragment.slice(range),
+            None => Bytes::from(reconstruction.as_ref()?.part(position, &present)).slice(range),
+        });
     }
-    let mut decoder = ReedSolomonDecoder::new(data, code.parity().into(), size).ok()?;
-    for (&position, part) in parts {
-        match position.checked_sub(data) {
-            None => decoder.add_original_shard(position, part).ok()?,
-            Some(index) => decoder.add_recovery_shard(index, part).ok()?,
-        }
-    }
-    let restored = decoder.decode().ok()?;
-    for position in 0..data {
-        block.extend_from_slice(
-            parts.get(&position).copied().or_else(|| restored.restored_original(position))?,
-        );
-    }
-    Some(block)
+    (parts.iter().fold(0, |sum, part| crc32c_append(sum, part)) == checksum).then_some(parts)
 }
 
 #[cfg(test)]

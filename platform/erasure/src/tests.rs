@@ -25,9 +25,7 @@ fn any_k_fragments_give_the_block_and_fewer_do_not() {
     for code in Code::all() {
         let length = random.between(1, 200 * u64::from(code.data())) as usize;
         let block = random_bytes(&mut random, length);
-        // Decoding has a large fixed cost, so the wide codes try a sample of their subsets.
-        let percent = if code.width() <= 7 { 100 } else { 10 };
-        for subset in (0..1_u32 << code.width()).filter(|_| random.percent(percent)) {
+        for subset in 0..1_u32 << code.width() {
             let mut fragments = stripe(code, &block);
             fragments.retain(|position, _| subset >> position & 1 == 1);
             let is_enough = fragments.len() >= code.data().into();
