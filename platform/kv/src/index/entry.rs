@@ -89,9 +89,14 @@ impl<'a> Entry<'a> {
         }
     }
 
+    /// Decodes only the key and the main revision, which is all that a search compares.
+    #[inline]
+    pub fn decode_order(mut input: &'a [u8]) -> Result<(&'a [u8], i64), Malformed> {
+        Ok((take_key(&mut input)?, take_number(&mut input)?))
+    }
+
     pub fn decode(mut input: &'a [u8]) -> Result<Self, Malformed> {
-        let key_len = usize::try_from(take_number(&mut input)?).map_err(|_| MALFORMED)?;
-        let key = input.split_off(..key_len).ok_or(MALFORMED)?;
+        let key = take_key(&mut input)?;
         let mut next = || take_number(&mut input);
         let (main, flagged_sub, distance) = (next()?, next()?, next()?);
         let revision = Revision { main, sub: flagged_sub >> 1 };
@@ -122,6 +127,13 @@ fn put_number(out: &mut Vec<u8>, number: i64) {
     out.push(number as u8);
 }
 
+#[inline]
+fn take_key<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
+    let length = usize::try_from(take_number(input)?).map_err(|_| MALFORMED)?;
+    input.split_off(..length).ok_or(MALFORMED)
+}
+
+#[inline]
 fn take_number(input: &mut &[u8]) -> Result<i64, Malformed> {
     let mut number = 0_u64;
     for shift in (0..u64::BITS).step_by(7) {

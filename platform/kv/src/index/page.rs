@@ -51,12 +51,12 @@ impl<'a> Page<'a> {
         (0..self.len()).map(|at| self.entry(at))
     }
 
-    /// Returns the number of leading entries for which `is_before` is true.
-    pub fn partition_point(&self, is_before: impl Fn(&Entry<'_>) -> bool) -> Result<usize, Malformed> {
+    /// Returns the number of leading entries for whose key and main revision `is_before` is true.
+    pub fn partition_point(&self, is_before: impl Fn((&[u8], i64)) -> bool) -> Result<usize, Malformed> {
         let mut range = 0..self.len();
         while !range.is_empty() {
             let middle = range.start + range.len() / 2;
-            match is_before(&self.entry(middle)?) {
+            match is_before(Entry::decode_order(self.encoded(middle..middle + 1)?)?) {
                 true => range.start = middle + 1,
                 false => range.end = middle,
             }
@@ -67,7 +67,7 @@ impl<'a> Page<'a> {
     /// Returns the newest version of `key` at or before main revision `at`, if it is in this page. The number
     /// is that of the entries up to the place where it is or would be.
     pub fn find(&self, key: &[u8], at: i64) -> Result<(usize, Option<Entry<'a>>), Malformed> {
-        let end = self.partition_point(|entry| (entry.key, entry.main()) <= (key, at))?;
+        let end = self.partition_point(|order| order <= (key, at))?;
         let last = end.checked_sub(1).map(|last| self.entry(last)).transpose()?;
         Ok((end, last.filter(|entry| entry.key == key)))
     }

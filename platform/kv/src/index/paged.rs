@@ -57,6 +57,12 @@ fn decode(content: &[u8]) -> Page<'_> {
     intact(Page::decode(content))
 }
 
+/// Returns a bound above the versions of `key` up to main revision `at`. No version has this sub-revision, so
+/// no page has this bound.
+fn bound_after(key: &[u8], at: i64) -> Vec<u8> {
+    bound(key, Revision { main: at, sub: i64::MAX })
+}
+
 impl PagedIndex {
     fn new() -> Self {
         PagedIndex { directory: CountedTree::new(), keys: 0, next_id: 0 }
@@ -123,13 +129,17 @@ impl PagedIndex {
     /// Returns the page that has the newest version of `key` at or before main revision `at`, if there is
     /// such a version.
     fn locate(&self, key: &[u8], at: i64) -> Located {
-        // No version has this sub-revision, so no page has this bound.
-        let beyond = bound(key, Revision { main: at, sub: i64::MAX });
-        self.last_before(Some(&beyond)).expect("the first page has the empty bound")
+        self.last_before(Some(&bound_after(key, at))).expect("the first page has the empty bound")
     }
 
     pub fn find(&self, store: &dyn PageStore, key: &[u8], at: i64) -> Option<Found> {
-        let content = store.page(self.locate(key, at).listing.page);
+        // Unlike `locate`, this does not copy the page's bound.
+        let mut page = None;
+        self.directory.descend(Some(&bound_after(key, at)), Only::Any, &mut |_, listing| {
+            page = Some(listing.page);
+            false
+        });
+        let content = store.page(page.expect("the first page has the empty bound"));
         intact(decode(&content).find(key, at)).1.map(|entry| entry.found())
     }
 
@@ -372,7 +382,7 @@ fn scan_page(
     }
     let content = store.page(listing.page);
     let page = decode(&content);
-    let position = |key: &[u8]| intact(page.partition_point(|entry| entry.key < key));
+    let position = |key: &[u8]| intact(page.partition_point(|(other, _)| other < key));
     let range = position(span.start)..span.before().map_or(page.len(), position);
     let mut entries = range.map(|at| intact(page.entry(at)));
     let show = |entry: Entry<'_>| !entry.is_live_at(at) || visit(entry.key, entry.found());
