@@ -111,7 +111,7 @@ impl Router {
     }
 
     /// Returns true if the client may just have got a key of this slot from `SCAN`. Tools such as
-    /// `redis-cli --bigkeys` read those keys at the same node after `READONLY`, and follow no redirection.
+    /// `valkey-cli --bigkeys` read those keys at the same node after `READONLY`, and follow no redirection.
     pub(super) fn has_just_scanned(&self, slot: u16) -> bool {
         let shard = self.topology.shard_of(slot);
         self.scanned.is_some_and(|(scanned, at_ms)| scanned == shard && self.now_ms < at_ms + TIMEOUT_MS)
