@@ -46,6 +46,7 @@ step simulate 20 --protocol topics --set files.has_growth=1
 step simulate 200 --protocol files --nodes 6 --set files.has_erasure=1
 step simulate 20 --protocol topics --nodes 6 --set files.has_erasure=1
 step simulate 100 --protocol files --set files.has_paging=1,retain_entries=2,checkpoint_every=3
+step simulate 200 --protocol files --set files.has_block_index=1
 step simulate 600 --protocol caches
 step simulate 600 --protocol shards
 step simulate 2000 --protocol mirror

@@ -19,7 +19,9 @@ use quorate_wal::{Disk, DiskFile};
 
 use crate::blocks::{Blocks, lock};
 use crate::error::BlockError;
-use crate::format::{Checksums, Key, Location, MAX_BLOCK_BYTES, PackName, Slot, piece_checksums};
+use crate::format::{
+    Checksums, ClosedHeader, Key, Location, MAX_BLOCK_BYTES, PackName, Slot, piece_checksums,
+};
 use crate::pack::Pack;
 
 /// A pack's header records the first slot of its table of blocks that is not known to be durable. The header
@@ -150,7 +152,7 @@ impl<D: Disk> Blocks<D> {
             return Err(BlockError::Length { bytes: data.len() });
         }
         let checked = self.read(key, 0, u32::MAX);
-        if self.contains(key) {
+        if self.try_contains(key)? {
             return checked.map(|_| Appended::held());
         }
         if !has_room() {
@@ -238,13 +240,14 @@ impl<D: Disk> Blocks<D> {
         for (key, (location, appended)) in
             open.pending.extract_if(.., |_, (location, _)| location.slot < durable)
         {
-            self.index().insert(key, location);
-            let _ = appended.0.set(Ok(()));
+            // The append has just looked the key up, so its page is normally cached.
+            let listed = self.lookup(&key).map(|mut lookup| lookup.index.insert(key, location, lookup.found));
+            let _ = appended.0.set(listed.inspect_err(|_| self.index().discard(open.pack.name, location)));
         }
         if open.next_offset - open.checkpoint >= CHECKPOINT_BYTES {
             open.checkpoint = open.next_offset;
             // An error is harmless: with an outdated header, the next start only checks more blocks.
-            let _ = open.pack.write_slot(0, Slot::Header { durable, closed: false });
+            let _ = open.pack.write_slot(0, Slot::Header { durable, closed: false, stamp: None });
         }
     }
 
@@ -271,7 +274,9 @@ impl<D: Disk> Blocks<D> {
         let (durable, synced) = (open.next_slot, open.pack.file.sync());
         self.complete(&turn, &mut tail, durable, synced.as_ref().err());
         if let Some(open) = tail.open.take() {
-            let _ = open.pack.write_slot(0, Slot::Header { durable, closed: true });
+            let header = ClosedHeader { end: durable, stamp: None };
+            let _ = open.pack.write_slot(0, header.into());
+            self.index().close_pack(name.number, header);
         }
     }
 

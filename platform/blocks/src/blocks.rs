@@ -4,21 +4,23 @@
 //! A block's space is freed only if the caller removes the block, or if a new copy of the block is durable. A
 //! read never frees anything.
 //!
-//! Locks are taken in this order: `unloaded`, `turn` (the right to sync), `tail`, `reclaiming`, `index`.
+//! Locks are taken in this order: `unloaded`, the index store's `files`, `turn` (the right to sync), `tail`,
+//! `reclaiming`, `index`.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
+use quorate_page_cache::{Owner, PageCache};
 use quorate_wal::{Disk, DiskFile};
 
 use crate::append::{SyncTurn, Tail};
 use crate::error::{BlockError, is_damage, is_exhaustion};
 use crate::format::{Key, Location, MAX_PACK_BYTES, MAX_SLOTS, PackName};
-use crate::index::{Doubt, Index, Usage};
+use crate::index::{Doubt, Index, IndexOptions, IndexStore, Usage};
 use crate::notice::Notice;
 use crate::pack::Pack;
 
@@ -39,6 +41,7 @@ impl Default for Options {
 }
 
 /// The blocks on one disk. The methods do blocking I/O, and any number of threads may call them.
+/// "The disk" is that of the packs: every method that takes a key may read a page of the index.
 pub struct Blocks<D: Disk> {
     pub(crate) disk: D,
     pub(crate) cluster: u64,
@@ -49,11 +52,15 @@ pub struct Blocks<D: Disk> {
     /// Held while a thread changes and syncs a closed pack. Without this lock, one thread's sync could
     /// receive the error for another thread's writes.
     pub(crate) reclaiming: Mutex<()>,
-    index: Mutex<Index>,
+    index: Mutex<Index<D>>,
+    pub(crate) index_store: OnceLock<IndexStore<D>>,
+    pub(crate) page_cache: Mutex<Option<(Arc<PageCache>, Owner)>>,
     /// The pack files that could not be loaded, in ascending order; `None` until the disk's files have been
     /// listed.
     pub(crate) unloaded: Mutex<Option<Vec<PackName>>>,
-    pub(crate) has_unlisted: AtomicBool,
+    pub(crate) has_unloaded: AtomicBool,
+    /// Set once the first [`Blocks::load`] has ended.
+    pub(crate) is_loaded: AtomicBool,
     pub(crate) notices: Mutex<Vec<Notice>>,
 }
 
@@ -81,11 +88,37 @@ impl<D: Disk> Blocks<D> {
             turn: SyncTurn::default(),
             tail: Mutex::new(Tail::after(None)),
             reclaiming: Mutex::default(),
-            index: Mutex::default(),
+            index: Mutex::new(Index::new()),
+            index_store: OnceLock::new(),
+            page_cache: Mutex::default(),
             unloaded: Mutex::default(),
-            has_unlisted: AtomicBool::new(true),
+            has_unloaded: AtomicBool::new(true),
+            is_loaded: AtomicBool::new(false),
             notices: Mutex::default(),
         }
+    }
+
+    /// Keeps the index on `disk`, which must have no packs. Only the first call has an effect, and it must
+    /// precede [`Blocks::load`]. `nonce` is a random number. `has_room` says whether that disk may take a
+    /// number of bytes.
+    pub fn set_index_disk(
+        &self,
+        disk: D,
+        options: IndexOptions,
+        nonce: u64,
+        has_room: impl Fn(u64) -> bool + Send + Sync + 'static,
+    ) {
+        self.index_store.get_or_init(|| IndexStore::new(disk, options, nonce, Box::new(has_room)));
+    }
+
+    /// Keeps the pages of the index in this cache. Without one, each lookup reads a page.
+    pub fn set_page_cache(&self, cache: &Arc<PageCache>) {
+        *lock(&self.page_cache) = Some((Arc::clone(cache), cache.new_owner()));
+    }
+
+    /// Returns the number of blocks whose entries in the index are in memory.
+    pub fn index_entries_in_memory(&self) -> u64 {
+        self.index().entries_in_memory()
     }
 
     pub fn disk(&self) -> &D {
@@ -98,16 +131,31 @@ impl<D: Disk> Blocks<D> {
         std::mem::take(&mut lock(&self.notices))
     }
 
-    /// Returns true if the block is durable and not [in doubt](crate#nothing-is-freed-on-a-guess). Never
-    /// waits for the disk.
+    /// Returns the damage that was found in the index's files since the last call. The caller should log it.
+    pub fn take_index_warnings(&self) -> Vec<String> {
+        self.index_store.get().map(IndexStore::take_warnings).unwrap_or_default()
+    }
+
+    /// Returns true if the block is durable and not [in doubt](crate#nothing-is-freed-on-a-guess). Returns
+    /// false while its page of the index is damaged. Never waits for the disk.
     pub fn contains(&self, key: Key) -> bool {
-        self.index().is_sound(&key)
+        self.try_contains(key).unwrap_or(false)
+    }
+
+    /// Like [`Blocks::contains`], but fails at a damaged page of the index.
+    pub fn try_contains(&self, key: Key) -> Result<bool, BlockError> {
+        Ok(self.lookup(&key)?.sound().is_some())
+    }
+
+    /// Like [`Blocks::contains`], but also true for a block that is in doubt.
+    pub fn is_listed(&self, key: Key) -> bool {
+        matches!(self.find(&key), Ok(Some(_)))
     }
 
     /// Returns true if the disk may have blocks that the index lacks, because some pack files, or slots in
-    /// their tables, could not be loaded. Never waits for the disk.
+    /// their tables, could not be loaded, or because a page is damaged. Never waits for the disk.
     pub fn has_unlisted(&self) -> bool {
-        self.has_unlisted.load(Ordering::Acquire)
+        self.has_unloaded.load(Ordering::Acquire) || self.index().is_incomplete()
     }
 
     /// Returns the number of blocks that are [in doubt](crate#nothing-is-freed-on-a-guess). Never
@@ -117,9 +165,16 @@ impl<D: Disk> Blocks<D> {
     }
 
     /// Returns up to `limit` keys, starting at `from`, in ascending order. This includes blocks that are in
-    /// doubt, for example after a failed read. Never waits for the disk.
+    /// doubt, for example after a failed read, but not those of a damaged page of the index. Never waits for
+    /// the disk.
     pub fn keys(&self, from: Key, limit: usize) -> Vec<Key> {
-        self.index().keys(from, limit)
+        self.scan(from, limit).0
+    }
+
+    /// Like [`Blocks::keys`], but fails at a damaged page of the index.
+    pub fn try_keys(&self, from: Key, limit: usize) -> Result<Vec<Key>, BlockError> {
+        let (keys, failure) = self.scan(from, limit);
+        failure.map_or(Ok(keys), Err)
     }
 
     /// Returns the number and total size of the blocks. Never waits for the disk.
@@ -135,7 +190,7 @@ impl<D: Disk> Blocks<D> {
 
     /// Returns the file that holds a block, and the offsets of its bytes there.
     pub fn locate(&self, key: Key) -> Option<(String, Range<u64>)> {
-        let (name, location) = self.index().get(&key)?;
+        let (name, location) = self.find(&key).ok()??;
         let start = u64::from(location.offset);
         Some((name.file(), start..start + u64::from(location.length)))
     }
@@ -145,19 +200,19 @@ impl<D: Disk> Blocks<D> {
     /// descriptors or memory. A successful read of the whole block clears the doubt.
     pub fn read(&self, key: Key, offset: u32, length: u32) -> Result<Option<Bytes>, BlockError> {
         loop {
-            let Some((name, location)) = self.index().get(&key) else { return Ok(None) };
+            let Some((name, location)) = self.find(&key)? else { return Ok(None) };
             let pack = Pack::open_read_only(&self.disk, name);
             let error = match pack.and_then(|pack| pack.read(&key, location, offset, length)) {
                 Ok(data) => {
                     if data.len() == location.length as usize {
-                        self.end_doubt(key, name, location, &data);
+                        self.end_doubt(name, location, &data);
                     }
                     return Ok(Some(data));
                 }
                 Err(error) => error,
             };
             // If `add_doubt` returns false, the block was removed or replaced during the read: try again.
-            if is_exhaustion(&error) || self.index().add_doubt(key, location, Doubt::Unread) {
+            if is_exhaustion(&error) || self.index().add_doubt(location, Doubt::Unread) {
                 return Err(match is_damage(&error) {
                     true => BlockError::Damaged { path: self.disk.path(&name.file()) },
                     false => self.error(name, error),
@@ -168,30 +223,31 @@ impl<D: Disk> Blocks<D> {
 
     /// Clears the mark that a block is unreliable (*in doubt*). `data` is the whole block, and has passed its
     /// check. If the block may exist only in the page cache, it is first rewritten and synced.
-    fn end_doubt(&self, key: Key, name: PackName, location: Location, data: &Bytes) {
-        let Some(doubt) = self.index().doubt(&key) else { return };
+    fn end_doubt(&self, name: PackName, location: Location, data: &Bytes) {
+        let Some(doubt) = self.index().doubt(location) else { return };
         if doubt == Doubt::Unsynced {
             // A removal drops the block from the index, and then frees its space under this lock. So a block
             // that is still listed while the lock is held can be rewritten without writing into freed space.
             let _reclaiming = lock(&self.reclaiming);
             let sync = |pack: Pack<D>| pack.rewrite(location, data.clone()).and_then(|()| pack.file.sync());
-            let is_listed = self.index().is_at(&key, location);
+            let is_listed = self.index().is_live(location);
             if !is_listed || Pack::open(&self.disk, name).and_then(sync).is_err() {
                 return;
             }
         }
-        self.index().clear_doubt(&key, location);
+        self.index().clear_doubt(location);
     }
 
     /// Removes the blocks with these keys, intact or not, and frees their space. Unknown keys are ignored.
     /// The blocks leave the index even if this fails, but after a failure they may reappear intact at the
-    /// next start.
+    /// next start. The blocks of a damaged page of the index stay, and cause an error.
     pub fn remove(&self, keys: &[Key]) -> Result<(), BlockError> {
+        let mut looked_up = Ok(());
         let unlist = |key| {
-            let mut index = self.index();
-            index.get(key).inspect(|_| _ = index.remove(key))
+            let mut lookup = self.lookup(key).map_err(|error| looked_up = Err(error)).ok()?;
+            lookup.found.inspect(|(_, location)| lookup.index.remove(key, *location))
         };
-        self.release_all(keys.iter().filter_map(unlist))
+        self.release_all(keys.iter().filter_map(unlist)).and(looked_up)
     }
 
     /// Frees the old copies of blocks that have been written again durably. If that fails, the
@@ -208,7 +264,10 @@ impl<D: Disk> Blocks<D> {
         }
         let mut result = Ok(());
         for (name, locations) in packs.into_values() {
-            result = result.and(self.release(name, &locations).map_err(|error| self.error(name, error)));
+            match self.release(name, &locations) {
+                Ok(()) => self.index().on_released(name.number, locations.len()),
+                Err(error) => result = result.and(Err(self.error(name, error))),
+            }
         }
         result
     }
@@ -237,11 +296,16 @@ impl<D: Disk> Blocks<D> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             opened => opened?,
         };
+        self.advance_stamp(&pack)?;
         let slots: Vec<u32> = locations.iter().map(|location| location.slot).collect();
         pack.reclaim(&slots, locations.iter().map(Location::extent), || pack.file.sync())
     }
 
-    pub(crate) fn index(&self) -> MutexGuard<'_, Index> {
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.is_loaded.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn index(&self) -> MutexGuard<'_, Index<D>> {
         lock(&self.index)
     }
 

@@ -20,7 +20,8 @@ use crate::blocks::{Blocks, Options, lock};
 use crate::direct::PackFile;
 use crate::error::BlockError;
 use crate::format::{PAGE_BYTES, PREFIX};
-use crate::space::{Space, has_room};
+use crate::index::IndexOptions;
+use crate::space::{Capacity, Space, has_room};
 
 /// The file that says to which member the folder belongs. The caller defines its content.
 const LABEL: &str = "label";
@@ -42,12 +43,18 @@ impl DiskBlocks {
     /// Like `open_directory`, but does not touch the disk: the block store is [unloaded](Blocks::unloaded)
     /// until `load` is called.
     pub fn unloaded_directory(path: &Path, cluster: u64) -> Self {
-        let (disk, has_label, space) = Default::default();
-        let directory = Directory { path: path.into(), disk, has_label, space };
-        let mut blocks = Blocks::unloaded(directory, cluster, Options::default());
+        let mut blocks = Blocks::unloaded(Directory::new(path), cluster, Options::default());
         let path = path.to_path_buf();
         blocks.has_room = Box::new(move || has_room(&path));
         blocks
+    }
+
+    /// Keeps the index in the folder `path`, which is created by the first checkpoint. The index does not use
+    /// the [reserve](has_room) of that file system. See [`Blocks::set_index_disk`].
+    pub fn set_index_directory(&self, path: PathBuf, nonce: u64) {
+        let disk = Directory::new(&path);
+        let has_room = move |bytes| Capacity::of(&path).is_none_or(|it| it.spare_bytes >= Some(bytes));
+        self.set_index_disk(disk, IndexOptions::default(), nonce, has_room);
     }
 
     /// Finds packs whose files were deleted externally, and marks their blocks as
@@ -79,6 +86,15 @@ pub struct Directory {
 }
 
 impl Directory {
+    fn new(path: &Path) -> Self {
+        Directory {
+            path: path.into(),
+            disk: Arc::default(),
+            has_label: Arc::default(),
+            space: Arc::default(),
+        }
+    }
+
     /// Returns the disk space that the pack files use. Never waits for the disk.
     pub fn used_bytes(&self) -> u64 {
         self.space.used_bytes()

@@ -21,7 +21,7 @@ pub(crate) const PREFIX: &str = "pack-v";
 
 pub(crate) type Checksums = [u32; MAX_BLOCK_BYTES / PIECE_BYTES];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PackName {
     pub cluster: u64,
     pub number: u32,
@@ -70,6 +70,35 @@ impl Location {
     }
 }
 
+/// Tells whether a saved [index](crate::index) still describes a closed pack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    /// Random and never 0. It tells the pack from an earlier one with the same number.
+    pub id: u64,
+    /// Advances before blocks are removed.
+    pub version: u64,
+}
+
+impl Stamp {
+    pub fn next(self) -> Stamp {
+        Stamp { version: self.version.wrapping_add(1), ..self }
+    }
+}
+
+/// What the header of a closed pack says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ClosedHeader {
+    /// The first slot that was never used.
+    pub end: u32,
+    pub stamp: Option<Stamp>,
+}
+
+impl From<ClosedHeader> for Slot {
+    fn from(header: ClosedHeader) -> Slot {
+        Slot::Header { durable: header.end, closed: true, stamp: header.stamp }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Slot {
     Block {
@@ -86,6 +115,7 @@ pub(crate) enum Slot {
     Header {
         durable: u32,
         closed: bool,
+        stamp: Option<Stamp>,
     },
 }
 
@@ -100,7 +130,11 @@ impl Slot {
             }
             Slot::Removed => [2, 0, 0],
             Slot::Free => [3, 0, 0],
-            Slot::Header { durable, closed } => [4 + u32::from(closed), durable, 0],
+            Slot::Header { durable, closed, stamp } => {
+                let stamp = stamp.map_or([0, 0], |stamp| [stamp.id, stamp.version]);
+                bytes[16..32].copy_from_slice(stamp.map(u64::to_le_bytes).as_flattened());
+                [4 + u32::from(closed), durable, 0]
+            }
         };
         put_words(&mut bytes[4..], &words);
         let checksum = pack.checksum(slot, &bytes[4..]);
@@ -124,7 +158,11 @@ impl Slot {
             }
             2 => Some(Slot::Removed),
             3 => Some(Slot::Free),
-            kind @ (4 | 5) => Some(Slot::Header { durable: word(2), closed: kind == 5 }),
+            kind @ (4 | 5) => {
+                let [id, version] = [2, 3].map(|at| u64::from_le_bytes(bytes.as_chunks().0[at]));
+                let stamp = (id != 0).then_some(Stamp { id, version });
+                Some(Slot::Header { durable: word(2), closed: kind == 5, stamp })
+            }
             _ => None,
         }
     }

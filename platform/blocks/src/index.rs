@@ -1,9 +1,46 @@
-//! The in-memory index of the stored blocks: 40 bytes per block in a B-tree, about 60 with the tree's
-//! overhead. A block that is in this index is called *listed*.
+//! The index, which leads from a block's key to its location. A block that it has is called *listed*.
+//!
+//! New blocks are in a B-tree in memory, at about 60 bytes each. With [`IndexOptions`], a *checkpoint* moves
+//! the blocks of closed packs into an immutable file of sorted pages. A removal does not change that file. It
+//! clears the block's bit in its pack's set of live slots, and the next checkpoint drops the entry.
+//!
+//! | module | does |
+//! |---|---|
+//! | this one | the part in memory; it does no I/O |
+//! | `file` | the format of the index file |
+//! | `manifest` | names the index file, and has the live slots of its packs |
+//! | `lookup` | searches memory and file together |
+//! | `checkpoint` | writes a new file and manifest |
+//! | `restore` | takes over the manifest at a start, for the packs that it still describes |
+//! | `repair` | rebuilds damaged pages |
+//!
+//! The packs are the truth, and both files can be deleted while the store is closed. A general storage
+//! engine would need a second sync for each write, or a log. An LSM tree would write less than the single
+//! file does, but would read several pages for a lookup, and the index is tiny beside the blocks.
+//!
+//! Invariants:
+//! 1. A key has at most one live location.
+//! 2. A slot never becomes live again while the store is open.
+//! 3. A pack's stamp changes durably before its table differs from any manifest that has the old stamp.
+
+mod checkpoint;
+mod file;
+mod lookup;
+mod manifest;
+mod repair;
+mod restore;
+mod slots;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use crate::format::{Key, Location, PackName};
+use quorate_wal::Disk;
+
+use crate::format::{ClosedHeader, Key, Location, PackName};
+pub use checkpoint::IndexOptions;
+pub(crate) use checkpoint::IndexStore;
+use file::IndexFile;
+use slots::SlotSet;
 
 /// The number and size of the blocks in the index, including blocks that are marked as unreliable. `bytes` is
 /// the blocks' total length, without padding and without the slot tables of the pack files.
@@ -23,62 +60,107 @@ pub(crate) enum Doubt {
     Unsynced,
 }
 
+/// The listed blocks of a pack.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct PackContent {
+    live: SlotSet,
+    /// The bytes of the blocks by the first four bytes of their keys. No value is 0.
+    bytes_by_prefix: BTreeMap<u32, u64>,
+}
+
+impl PackContent {
+    fn add(&mut self, key: &Key, location: Location) {
+        self.live.insert(location.slot);
+        *self.bytes_by_prefix.entry(prefix_of(key)).or_default() += u64::from(location.length);
+    }
+}
+
+#[derive(Default)]
 struct PackEntry {
     name: PackName,
-    blocks: u32,
+    /// Shared with a manifest that is being saved.
+    content: Arc<PackContent>,
+    /// `None` until the pack is closed and all its blocks are listed.
+    header: Option<ClosedHeader>,
     /// True if the pack file must never be deleted, because it may hold blocks that could not be loaded into
     /// the index.
     is_pinned: bool,
     /// The pack's file was found to be gone.
     has_vanished: bool,
+    /// Without this, entries of the index file with the pack's number are outdated, and are ignored.
+    is_in_file: bool,
+    /// True if `content` comes from the manifest, and has not been compared with the pack's table yet.
+    is_unverified: bool,
+    /// True if no manifest can have the pack's current stamp.
+    is_stamp_unsaved: bool,
+    /// The number of blocks that have left the index, but perhaps not the pack's table.
+    unreleased: usize,
 }
 
-#[derive(Default)]
-pub(crate) struct Index {
-    blocks: BTreeMap<Key, Location>,
-    doubts: BTreeMap<Key, Doubt>,
+pub(crate) struct Index<D: Disk> {
+    /// The blocks of the packs that are not in `file`. Just after a checkpoint, a block can be in both.
+    recent: BTreeMap<Key, Location>,
+    file: Option<Arc<IndexFile<D>>>,
+    /// By the numbers of pack and slot.
+    doubts: BTreeMap<(u32, u32), Doubt>,
     /// Every pack that is loaded.
     packs: BTreeMap<u32, PackEntry>,
-    /// The old copies of blocks that have since been rewritten durably. These copies stay in this list until
-    /// a writer frees their space.
+    /// The old copies of blocks that have since been rewritten durably, and the copies whose writes were
+    /// refused. They stay in this list until a writer frees their space.
     replaced: Vec<(PackName, Location)>,
-    bytes: u64,
-    /// The bytes of the blocks by the first four bytes of their keys. No value is 0.
+    blocks: u64,
+    /// The sum over all packs.
     bytes_by_prefix: BTreeMap<u32, u64>,
+    has_pinned_pack: bool,
+    is_manifest_outdated: bool,
 }
 
 fn prefix_of(key: &Key) -> u32 {
     u32::from_be_bytes([key[0], key[1], key[2], key[3]])
 }
 
-impl Index {
-    pub fn get(&self, key: &Key) -> Option<(PackName, Location)> {
-        let location = *self.blocks.get(key)?;
-        Some((self.pack(location.pack)?, location))
+fn subtract(bytes_by_prefix: &mut BTreeMap<u32, u64>, key: &Key, location: Location) {
+    let bytes = bytes_by_prefix.entry(prefix_of(key)).or_default();
+    *bytes = bytes.saturating_sub(location.length.into());
+    if *bytes == 0 {
+        bytes_by_prefix.remove(&prefix_of(key));
     }
+}
 
-    pub fn keys(&self, from: Key, limit: usize) -> Vec<Key> {
-        self.blocks.range(from..).take(limit).map(|(key, _)| *key).collect()
+impl<D: Disk> Index<D> {
+    pub fn new() -> Self {
+        Index {
+            recent: BTreeMap::new(),
+            file: None,
+            doubts: BTreeMap::new(),
+            packs: BTreeMap::new(),
+            replaced: Vec::new(),
+            blocks: 0,
+            bytes_by_prefix: BTreeMap::new(),
+            has_pinned_pack: false,
+            is_manifest_outdated: false,
+        }
     }
 
     pub fn usage(&self) -> Usage {
-        Usage { blocks: self.blocks.len() as u64, bytes: self.bytes }
+        Usage { blocks: self.blocks, bytes: self.bytes_by_prefix.values().sum() }
     }
 
     pub fn bytes_by_prefix(&self) -> BTreeMap<u32, u64> {
         self.bytes_by_prefix.clone()
     }
 
-    pub fn is_sound(&self, key: &Key) -> bool {
-        self.blocks.contains_key(key) && !self.doubts.contains_key(key)
+    pub fn entries_in_memory(&self) -> u64 {
+        self.recent.len() as u64
     }
 
-    pub fn is_at(&self, key: &Key, location: Location) -> bool {
-        self.blocks.get(key) == Some(&location)
+    /// Returns true if the block that a lookup has found at `location` is still listed there.
+    pub fn is_live(&self, location: Location) -> bool {
+        self.packs.get(&location.pack).is_some_and(|pack| pack.content.live.contains(location.slot))
     }
 
-    pub fn doubt(&self, key: &Key) -> Option<Doubt> {
-        self.doubts.get(key).copied()
+    pub fn doubt(&self, location: Location) -> Option<Doubt> {
+        self.doubts.get(&(location.pack, location.slot)).copied()
     }
 
     pub fn doubts(&self) -> u64 {
@@ -86,47 +168,72 @@ impl Index {
     }
 
     /// Marks a block as unreliable, for the reason `doubt`. Returns false, and changes nothing, if the block
-    /// with this key is no longer stored at `location`.
-    pub fn add_doubt(&mut self, key: Key, location: Location, doubt: Doubt) -> bool {
-        let is_there = self.is_at(&key, location);
-        if is_there {
-            self.doubts.entry(key).and_modify(|known| *known = doubt.max(*known)).or_insert(doubt);
+    /// is no longer stored at `location`.
+    pub fn add_doubt(&mut self, location: Location, doubt: Doubt) -> bool {
+        let is_live = self.is_live(location);
+        if is_live {
+            let known = self.doubts.entry((location.pack, location.slot)).or_insert(doubt);
+            *known = doubt.max(*known);
         }
-        is_there
+        is_live
     }
 
-    pub fn clear_doubt(&mut self, key: &Key, location: Location) {
-        if self.is_at(key, location) {
-            self.doubts.remove(key);
-        }
+    pub fn clear_doubt(&mut self, location: Location) {
+        self.doubts.remove(&(location.pack, location.slot));
     }
 
-    /// Adds a block to the index. If there is an earlier copy with the same key, that copy is queued to be
-    /// freed. So when the caller replaces a copy, the new copy must be intact and durable.
-    pub fn insert(&mut self, key: Key, location: Location) {
-        self.replaced.extend(self.get(&key));
-        self.remove(&key);
-        self.blocks.insert(key, location);
-        self.bytes += u64::from(location.length);
+    /// Adds a block to the index. `earlier` must be what a lookup of the key has found under the same lock.
+    /// That copy is queued to be freed, so the new copy must then be intact and durable.
+    pub fn insert(&mut self, key: Key, location: Location, earlier: Option<(PackName, Location)>) {
+        if let Some((name, earlier)) = earlier {
+            self.remove(&key, earlier);
+            self.replaced.push((name, earlier));
+        }
+        self.recent.insert(key, location);
+        self.blocks += 1;
         *self.bytes_by_prefix.entry(prefix_of(&key)).or_default() += u64::from(location.length);
-        self.packs.entry(location.pack).and_modify(|pack| pack.blocks += 1);
+        self.change_pack(location.pack, |pack| Arc::make_mut(&mut pack.content).add(&key, location));
+    }
+
+    /// Queues a copy to be freed that was neither listed nor acknowledged.
+    pub fn discard(&mut self, name: PackName, location: Location) {
+        self.replaced.push((name, location));
+        self.on_release_begun(name.number);
+    }
+
+    /// Records that a pack's table has something that the index has not. `on_released` ends that.
+    pub fn on_release_begun(&mut self, number: u32) {
+        self.change_pack(number, |pack| pack.unreleased += 1);
     }
 
     pub fn take_replaced(&mut self) -> Vec<(PackName, Location)> {
         std::mem::take(&mut self.replaced)
     }
 
-    pub fn remove(&mut self, key: &Key) -> Option<Location> {
-        let location = self.blocks.remove(key)?;
-        self.doubts.remove(key);
-        self.bytes -= u64::from(location.length);
-        let bytes = self.bytes_by_prefix.entry(prefix_of(key)).or_default();
-        *bytes -= u64::from(location.length);
-        if *bytes == 0 {
-            self.bytes_by_prefix.remove(&prefix_of(key));
+    /// Removes a block that a lookup has found under the same lock.
+    pub fn remove(&mut self, key: &Key, location: Location) {
+        self.recent.remove(key);
+        self.clear_doubt(location);
+        self.blocks -= 1;
+        subtract(&mut self.bytes_by_prefix, key, location);
+        self.change_pack(location.pack, |pack| {
+            let content = Arc::make_mut(&mut pack.content);
+            content.live.remove(location.slot);
+            subtract(&mut content.bytes_by_prefix, key, location);
+            pack.unreleased += 1;
+        });
+    }
+
+    /// Records that this many removed or discarded blocks have left their pack's table.
+    pub fn on_released(&mut self, number: u32, blocks: usize) {
+        if let Some(pack) = self.packs.get_mut(&number) {
+            pack.unreleased -= blocks;
+            self.is_manifest_outdated |= pack.is_in_file;
         }
-        self.packs.entry(location.pack).and_modify(|pack| pack.blocks -= 1);
-        Some(location)
+    }
+
+    fn change_pack(&mut self, number: u32, change: impl FnOnce(&mut PackEntry)) {
+        self.packs.entry(number).and_modify(change);
     }
 
     pub fn pack(&self, number: u32) -> Option<PackName> {
@@ -134,7 +241,12 @@ impl Index {
     }
 
     pub fn add_pack(&mut self, name: PackName) {
-        self.packs.insert(name.number, PackEntry { name, blocks: 0, is_pinned: false, has_vanished: false });
+        self.packs.insert(name.number, PackEntry { name, ..PackEntry::default() });
+    }
+
+    /// Records that a pack gets no further blocks.
+    pub fn close_pack(&mut self, number: u32, header: ClosedHeader) {
+        self.change_pack(number, |pack| pack.header = Some(header));
     }
 
     pub fn packs(&self) -> Vec<PackName> {
@@ -148,22 +260,40 @@ impl Index {
         if std::mem::replace(&mut pack.has_vanished, has_vanished) || !has_vanished {
             return 0;
         }
-        let lost = self.blocks.iter().filter(|(_, location)| location.pack == number);
-        lost.map(|(key, _)| _ = self.doubts.entry(*key).or_insert(Doubt::Unread)).count()
+        self.doubt_all_but(number, &SlotSet::default())
+    }
+
+    /// Marks the blocks of a pack as unreliable, except those in `sound`. Returns how many it has marked.
+    fn doubt_all_but(&mut self, number: u32, sound: &SlotSet) -> usize {
+        let Some(pack) = self.packs.get(&number) else { return 0 };
+        let lost = pack.content.live.iter().filter(|slot| !sound.contains(*slot));
+        lost.map(|slot| _ = self.doubts.entry((number, slot)).or_insert(Doubt::Unread)).count()
     }
 
     pub fn pin_pack(&mut self, number: u32) {
-        self.packs.entry(number).and_modify(|pack| pack.is_pinned = true);
+        self.has_pinned_pack |= self.packs.contains_key(&number);
+        self.change_pack(number, |pack| pack.is_pinned = true);
     }
 
-    pub fn has_pinned_pack(&self) -> bool {
-        self.packs.values().any(|pack| pack.is_pinned)
+    /// Returns true if the loaded packs may have blocks that a lookup does not find.
+    pub fn is_incomplete(&self) -> bool {
+        self.has_pinned_pack || self.needs_repair()
+    }
+
+    pub fn needs_repair(&self) -> bool {
+        self.file.as_ref().is_some_and(|file| file.needs_repair())
     }
 
     /// Removes a pack from the index if it is known to have no blocks. Returns true if this call removed it;
     /// the caller must then delete the file.
     pub fn remove_pack_if_empty(&mut self, number: u32) -> bool {
-        matches!(self.packs.get(&number), Some(PackEntry { blocks: 0, is_pinned: false, .. }))
+        self.packs.get(&number).is_some_and(|pack| pack.content.live.is_empty() && !pack.is_pinned)
             && self.packs.remove(&number).is_some()
+    }
+
+    /// Returns the live slots of some packs, by the packs' numbers.
+    fn live_slots(&self, is_wanted: impl Fn(&PackEntry) -> bool) -> BTreeMap<u32, SlotSet> {
+        let wanted = self.packs.iter().filter(|(_, pack)| is_wanted(pack));
+        wanted.map(|(number, pack)| (*number, pack.content.live.clone())).collect()
     }
 }

@@ -18,15 +18,22 @@
 //! | 4..8 | kind: 1 block, 2 removed, 3 free; in slot 0, the header: 4 open, 5 closed |
 //! | 8..12 | the block's offset; in the header: the first slot that is not known to be durable |
 //! | 12..16 | the block's length |
-//! | 16..40 | its key |
+//! | 16..40 | its key; in the header: the *stamp*'s id and version, of 8 bytes each, or zeros |
 //! | 40..104 | a checksum for each piece of 64 KiB, over key, piece number and data |
 //!
 //! Slots and space are never reused. Only one pack, the *open* one, takes new blocks. A new pack is begun
 //! when the open pack is full, after a restart, and after a failed sync.
 //!
+//! # The index
+//!
+//! The index of keys is built from the tables. With [`Blocks::set_index_disk`], most of it is in a file, and
+//! a start reads only the header of a pack whose stamp shows that it has not changed. The caller then
+//! regularly runs [`Blocks::repair_index`], [`Blocks::verify_tables`], [`Blocks::checkpoint_index`] and
+//! [`Blocks::save_index_manifest`].
+//!
 //! # Invariants
 //!
-//! - *A block is listed (in the in-memory index) only once it is durable.* Data and slot are written together
+//! - *A block is listed (in the index) only once it is durable.* Data and slot are written together
 //!   and share one fdatasync with all concurrent writers, so a crash can keep a slot without its data. The
 //!   header records up to which slot all blocks are known to be durable. That mark is advanced every 16 MiB;
 //!   `Blocks::open` checks the blocks after the mark.
@@ -86,10 +93,12 @@ pub use blocks::{Blocks, Options};
 pub use directory::{Directory, DiskBlocks};
 pub use error::BlockError;
 pub use format::{Key, MAX_BLOCK_BYTES};
-pub use index::Usage;
+pub use index::{IndexOptions, Usage};
 pub use notice::{Finding, Notice};
 #[cfg(unix)]
 pub use space::{Capacity, has_room, has_room_in_reserve, is_nearly_exhausted, reserve_bytes};
 
+#[doc(no_inline)]
+pub use quorate_page_cache::PageCache;
 #[doc(no_inline)]
 pub use quorate_wal::{Disk, MemoryDisk};

@@ -35,7 +35,7 @@ impl<D: Disk> Pack<D> {
     /// for an empty one.
     pub fn create(disk: &D, name: PackName) -> io::Result<Self> {
         let pack = Pack::<D> { name, file: disk.create(&name.file())? };
-        pack.write_slot(0, Slot::Header { durable: 1, closed: false })
+        pack.write_slot(0, Slot::Header { durable: 1, closed: false, stamp: None })
             .and_then(|()| pack.file.sync())
             .and_then(|()| disk.sync_dir())
             .inspect_err(|_| drop(disk.remove(&name.file())))?;

@@ -24,7 +24,7 @@ use quorate_wal::{Disk, DiskFile};
 use crate::append::Tail;
 use crate::blocks::{Blocks, lock};
 use crate::error::{BlockError, is_damage};
-use crate::format::{Key, Location, PREFIX, PackName, Slot};
+use crate::format::{ClosedHeader, Key, Location, PREFIX, PackName};
 use crate::index::Doubt;
 use crate::notice::{Finding, Notice};
 use crate::pack::Pack;
@@ -43,16 +43,23 @@ impl<D: Disk> Blocks<D> {
     /// disk cannot be listed, or has packs of another cluster or format; nothing has changed then.
     pub fn load(&self) -> Result<usize, BlockError> {
         let mut unloaded = lock(&self.unloaded);
-        let (names, is_retry) = match unloaded.take() {
+        let (mut names, is_retry) = match unloaded.take() {
             Some(names) => (names, true),
             None => (pack_names(&self.disk, self.cluster)?, false),
         };
         let (last_pack, left_out) = (names.last().map_or(0, |name| name.number), unloaded.insert(Vec::new()));
+        if !is_retry {
+            self.restore_index(&mut names);
+        }
+        let mut can_checkpoint = !is_retry;
         // Load the newest pack first: if a block has two copies, the newer one has replaced the older.
         for name in names.into_iter().rev() {
             match self.load_pack(name) {
                 Ok(blocks) if is_retry => self.note(name, Finding::Loaded { blocks }),
-                Ok(_) => {}
+                // A failure is reported when `checkpoint_index` meets it again.
+                Ok(_) => {
+                    can_checkpoint = can_checkpoint && self.checkpoint_while_loading(name.number).is_ok()
+                }
                 Err(error) => {
                     left_out.insert(0, name);
                     if !is_retry {
@@ -65,7 +72,8 @@ impl<D: Disk> Blocks<D> {
             *lock(&self.tail) = Tail::after(Some(last_pack));
         }
         self.release_replaced();
-        self.has_unlisted.store(!left_out.is_empty() || self.index().has_pinned_pack(), Ordering::Release);
+        self.has_unloaded.store(!left_out.is_empty(), Ordering::Release);
+        self.is_loaded.store(true, Ordering::Release);
         Ok(left_out.len())
     }
 
@@ -73,6 +81,10 @@ impl<D: Disk> Blocks<D> {
     fn load_pack(&self, name: PackName) -> io::Result<usize> {
         let pack = Pack::open_read_only(&self.disk, name)?;
         let mut table = Table::read(&pack)?;
+        // Blocks are listed only where the index can tell whether it has another copy.
+        if table.blocks.iter().any(|(key, _)| self.find(key).is_err()) {
+            self.repair_index(false).map_err(io::Error::other)?;
+        }
         // A block can be removed as soon as it is in the index. The lock keeps such a removal from changing
         // the pack before loading has finished.
         let _reclaiming = lock(&self.reclaiming);
@@ -96,10 +108,15 @@ impl<D: Disk> Blocks<D> {
         if doubts > 0 {
             self.note(name, Finding::InDoubt { blocks: doubts });
         }
+        // Until `finish` has succeeded, the table has more than the index, and no manifest may call it exact.
+        self.index().on_release_begun(name.number);
+        if table.is_closed {
+            self.index().close_pack(name.number, ClosedHeader { end: table.durable, stamp: table.stamp });
+        }
         let (blocks, failure) = (used.len(), table.failure.take());
-        if let Err(error) = failure.map_or_else(|| self.finish(name, &table, used, &freed, doubts == 0), Err)
-        {
-            self.note(name, Finding::Failed { cause: error.to_string() });
+        match failure.map_or_else(|| self.finish(name, &table, used, &freed, doubts == 0), Err) {
+            Ok(()) => self.index().on_released(name.number, 1),
+            Err(error) => self.note(name, Finding::Failed { cause: error.to_string() }),
         }
         Ok(blocks)
     }
@@ -146,28 +163,25 @@ impl<D: Disk> Blocks<D> {
     /// Adds a copy of a block to the index. If the index already has a copy, the new copy replaces it only if
     /// the new copy is intact and durable and the old copy is not. Returns true if the new copy was added.
     fn list(&self, pack: &Pack<D>, (key, location, doubt): Found) -> bool {
-        let mut index = self.index();
-        if index.get(&key).is_none() {
-            index.insert(key, location);
-            doubt.inspect(|doubt| _ = index.add_doubt(key, location, *doubt));
+        let Ok(mut lookup) = self.lookup(&key) else { return false };
+        if lookup.found.is_none() {
+            lookup.index.insert(key, location, None);
+            doubt.inspect(|doubt| _ = lookup.index.add_doubt(location, *doubt));
             return true;
         }
-        drop(index);
+        drop(lookup);
         let is_better =
             doubt.is_none() && !self.has_sound_copy(&key) && pack.read(&key, location, 0, u32::MAX).is_ok();
-        if is_better {
-            let replaced = self.index().get(&key);
-            self.index().insert(key, location);
-            replaced.inspect(|(name, _)| self.note(*name, Finding::Freed { blocks: 1 }));
-        }
-        is_better
+        let Some(Ok(mut lookup)) = is_better.then(|| self.lookup(&key)) else { return false };
+        lookup.index.insert(key, location, lookup.found);
+        drop(lookup.index);
+        lookup.found.inspect(|(name, _)| self.note(*name, Finding::Freed { blocks: 1 }));
+        true
     }
 
     /// Returns true if the copy of this block that the index lists is durable and passes its check now.
     fn has_sound_copy(&self, key: &Key) -> bool {
-        let index = self.index();
-        let Some((name, location)) = index.get(key).filter(|_| index.is_sound(key)) else { return false };
-        drop(index);
+        let Ok(Some((name, location))) = self.lookup(key).map(|lookup| lookup.sound()) else { return false };
         Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read(key, location, 0, u32::MAX)).is_ok()
     }
 
@@ -199,14 +213,17 @@ impl<D: Disk> Blocks<D> {
             return Ok(());
         }
         let pack = Pack::open(&self.disk, name)?;
+        self.advance_stamp(&pack)?;
         pack.reclaim(&slots, extents, || pack.file.sync())?;
-        match is_closing {
-            true => pack.write_slot(0, Slot::Header { durable: table.end, closed: true }),
-            false => Ok(()),
+        if is_closing {
+            let header = ClosedHeader { end: table.end, stamp: None };
+            pack.write_slot(0, header.into())?;
+            self.index().close_pack(name.number, header);
         }
+        Ok(())
     }
 
-    fn note(&self, name: PackName, finding: Finding) {
+    pub(crate) fn note(&self, name: PackName, finding: Finding) {
         lock(&self.notices).push(Notice { path: self.disk.path(&name.file()), finding });
     }
 }

@@ -6,7 +6,7 @@ use std::io;
 
 use quorate_wal::{Disk, DiskFile};
 
-use crate::format::{Key, Location, SLOT_BYTES, Slot};
+use crate::format::{Key, Location, SLOT_BYTES, Slot, Stamp};
 use crate::pack::{Pack, slot_offset};
 
 /// The number of slots (entries of a pack file's table) in a disk sector. A disk fails in units of whole
@@ -25,6 +25,7 @@ pub(crate) struct Table {
     /// The first slot of the pack file's table that is not known to be durable.
     pub durable: u32,
     pub is_closed: bool,
+    pub stamp: Option<Stamp>,
     /// The number of the last used slot in the pack file's table, plus one.
     pub end: u32,
     /// The blocks that the pack file's table lists, newest first.
@@ -44,8 +45,9 @@ impl Table {
         let present = u32::try_from(file_bytes / SLOT_BYTES as u64).unwrap_or(u32::MAX).min(name.slots);
         let mut table = Table { file_bytes, durable: 1, end: 1, ..Table::default() };
         let header = if present > 0 { pack.read_slot(0) } else { Ok(None) };
-        if let Ok(Some(Slot::Header { durable, closed })) = header {
+        if let Ok(Some(Slot::Header { durable, closed, stamp })) = header {
             (table.durable, table.is_closed) = (durable.min(name.slots), closed);
+            table.stamp = stamp;
         }
         let has_header = matches!(header, Ok(Some(Slot::Header { .. })));
         table.failure = header.err();

@@ -21,8 +21,8 @@ use quorate_blocks::{BlockError, DiskBlocks};
 use quorate_kv::{Directory, GroupKind, Members};
 use quorate_volumes::folder::{Consent, Facts, Label, Origin, Refusal, Verdict, is_of_other_store, judge};
 
-use crate::copies;
 use crate::watchdog::Watchdog;
+use crate::{copies, indexing};
 
 /// How often the generation counter in the label is incremented while blocks are written. If the data
 /// directory is restored from a backup, its copy of the label has a lower counter than the folder's label.
@@ -303,6 +303,7 @@ impl Folder {
         if other != self.path {
             return Err(FolderError::Copied { path: self.path.clone(), other });
         }
+        self.blocks.set_index_directory(indexing::directory(&self.shared.data_dir, &file), self.nonce);
         self.load(state)?;
         state.file = file;
         (state.label, state.recorded, state.is_waiting) =
@@ -375,13 +376,18 @@ impl Folder {
     fn load(&self, state: &mut State) -> Result<(), BlockError> {
         let interval = state.left_out.map_or(RELOAD_INTERVAL, |(_, last)| MAX_RELOAD_INTERVAL.min(2 * last));
         state.left_out = (self.blocks.load()? > 0).then(|| (Instant::now(), interval));
+        self.log_notices();
+        Ok(())
+    }
+
+    pub fn log_notices(&self) {
+        self.blocks.take_index_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         for notice in self.blocks.take_notices() {
             match notice.is_warning() {
                 true => tracing::warn!("{notice}"),
                 false => tracing::info!("{notice}"),
             }
         }
-        Ok(())
     }
 
     /// Increments the generation counter in the folder's label, and writes the label to the data directory

@@ -7,6 +7,8 @@
 //! One of several folders also counts as failed while its disk hangs, and is then not even read. No lock that
 //! another folder's reads, writes or removals need is held during I/O.
 
+mod lookup;
+
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -17,13 +19,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_blocks::{BlockError, Capacity, Key, Usage};
+use quorate_blocks::{BlockError, Capacity, Key, PageCache, Usage};
 use quorate_config::FileSettings;
 use quorate_volumes::folder::{Consent, Refusal};
 use quorate_volumes::{DiskState, Error};
 
-use crate::copies;
 use crate::folder::{Folder, FolderError, Holder, Known, Shared};
+use crate::{copies, indexing};
 
 /// Free space is compared in this unit, so that folders with nearly the same space take turns.
 const SPACE_UNIT_BYTES: u64 = 64 << 20;
@@ -37,6 +39,10 @@ const SEARCH_BLOCKS: usize = 32;
 
 /// Blocks are removed this many at a time, so that a long removal does not look like a stalled disk.
 const REMOVAL_BLOCKS: usize = 256;
+
+/// The size of the cache for the pages of indexes, until the member has its own. A start looks up each block
+/// that it loads.
+const OPENING_CACHE_BYTES: usize = 16 << 20;
 
 struct Slot {
     folder: Folder,
@@ -65,6 +71,7 @@ pub struct FolderState {
     pub path: PathBuf,
     pub used_bytes: u64,
     pub failure: Option<String>,
+    pub index_entries_in_memory: u64,
 }
 
 /// A member's blocks in all its folders. Any number of threads may call the methods. Those that return a
@@ -103,6 +110,20 @@ impl Folders {
             search: Mutex::default(),
             stalls: AtomicU64::new(0),
         }
+    }
+
+    /// Keeps the pages of all folders' indexes in this cache.
+    pub fn set_page_cache(&self, cache: &Arc<PageCache>) {
+        self.all().for_each(|folder| folder.blocks.set_page_cache(cache));
+    }
+
+    pub(crate) fn folder(&self, number: usize) -> &Folder {
+        &self.slots[number].folder
+    }
+
+    /// Makes the next check report that the set of readable blocks has changed.
+    pub(crate) fn note_change(&self) {
+        self.shared.has_changed.store(true, Relaxed);
     }
 
     fn all(&self) -> impl Iterator<Item = &Folder> {
@@ -149,6 +170,7 @@ impl Folders {
         if self.all().all(|folder| folder.is_consent_needless(known)) {
             return Err(self.slots[0].folder.refused(Refusal::NeedlessConsent));
         }
+        self.set_page_cache(&Arc::new(PageCache::new(OPENING_CACHE_BYTES)));
         // Known folders come first, because the verdict on any other depends on them.
         let (old, new): (Vec<_>, Vec<_>) = self.all().partition(|folder| folder.is_remembered(known));
         old.iter().chain(&new).try_for_each(|folder| folder.open(known))?;
@@ -163,8 +185,9 @@ impl Folders {
             {
                 tracing::warn!(
                     "{path} is no longer in --files-dir, so this member keeps its blocks in the other folders. \
-                     If it is gone for good, remove {}",
-                    data_dir.join(copy.file).display()
+                     If it is gone for good, remove {}, and {} if that exists",
+                    data_dir.join(&copy.file).display(),
+                    indexing::directory(data_dir, &copy.file).display()
                 );
             }
         }
@@ -239,8 +262,11 @@ impl Folders {
     }
 
     fn keep_one_copy(&self, key: Key) {
-        let mut holders: Vec<&Slot> =
-            self.slots.iter().filter(|it| !it.folder.has_failed() && has_key(&it.folder, key)).collect();
+        let mut holders: Vec<&Slot> = self
+            .slots
+            .iter()
+            .filter(|it| !it.folder.has_failed() && it.folder.blocks.is_listed(key))
+            .collect();
         let is_stored = |folder: &Folder| !folder.has_failed() && folder.blocks.contains(key);
         let is_sound = |folder: &Folder| {
             let is_read = matches!(read(folder, key, 0, u32::MAX), Ok(Some(_)));
@@ -258,22 +284,9 @@ impl Folders {
 
     /// Returns the number of the folder for whose disk a read of this block would wait first.
     pub fn source_of(&self, key: Key) -> Option<usize> {
-        let holders = self.all().enumerate().filter(|(_, it)| has_key(it, key) && !it.watchdog.is_stalled());
+        let holders =
+            self.all().enumerate().filter(|(_, it)| it.blocks.is_listed(key) && !it.watchdog.is_stalled());
         holders.min_by_key(|(_, folder)| read_order(folder, key)).map(|(number, _)| number)
-    }
-
-    /// Returns true if the block is durable and not in doubt.
-    pub fn contains(&self, key: Key) -> bool {
-        self.counted().any(|folder| !folder.is_gone() && folder.blocks.contains(key))
-    }
-
-    /// Returns up to `limit` keys, starting at `from`, in ascending order.
-    pub fn keys(&self, from: Key, limit: usize) -> Vec<Key> {
-        let mut keys: Vec<Key> = self.counted().flat_map(|folder| folder.blocks.keys(from, limit)).collect();
-        keys.sort();
-        keys.dedup();
-        keys.truncate(limit);
-        keys
     }
 
     /// Reads a range of a block from any folder. Returns `None` if none has the block.
@@ -311,7 +324,7 @@ impl Folders {
         slots.sort_by_cached_key(|Slot { folder, spare_units, writes, .. }| {
             let writes = writes.load(Relaxed);
             let space = std::cmp::Reverse(spare_units.load(Relaxed) / (writes + 1));
-            (!has_key(folder, key), writes >= BUSY_WRITES, space, folder.blocks.usage().bytes)
+            (!folder.blocks.is_listed(key), writes >= BUSY_WRITES, space, folder.blocks.usage().bytes)
         });
         let mut result = Err(Error::Unavailable);
         for Slot { folder, writes, .. } in slots {
@@ -327,7 +340,7 @@ impl Folders {
             result = changed(folder, written);
             if result.is_ok() {
                 self.has_duplicates
-                    .fetch_or(self.working().filter(|it| has_key(it, key)).count() > 1, Relaxed);
+                    .fetch_or(self.working().filter(|it| it.blocks.is_listed(key)).count() > 1, Relaxed);
                 break;
             }
         }
@@ -346,9 +359,11 @@ impl Folders {
         results.reduce(Result::and).unwrap_or(Err(Error::Unavailable))
     }
 
-    /// Updates the labels a last time. Call it after the last write.
+    /// Updates the labels and the manifests a last time. Call it after the last write.
     pub fn close(&self) {
         self.all().for_each(Folder::close);
+        // After a failure, the next start only reads more tables.
+        self.all().for_each(|folder| _ = folder.blocks.save_index_manifest());
     }
 
     /// Returns the paths of the folders that work, or of all if none does.
@@ -388,6 +403,7 @@ impl Folders {
             path: folder.path.clone(),
             used_bytes: folder.blocks.disk().used_bytes(),
             failure: folder.failure(),
+            index_entries_in_memory: folder.blocks.index_entries_in_memory(),
         }
     }
 }
@@ -402,15 +418,10 @@ fn read_order(folder: &Folder, key: Key) -> (bool, bool) {
 }
 
 fn read(folder: &Folder, key: Key, offset: u32, length: u32) -> Result<Option<Bytes>, BlockError> {
-    if folder.watchdog.is_stalled() && has_key(folder, key) {
+    if folder.watchdog.is_stalled() && folder.blocks.is_listed(key) {
         return Err(folder.stall_error());
     }
     folder.watchdog.watch(|| folder.blocks.read(key, offset, length))
-}
-
-/// Returns true if the folder has the block, even if it is in doubt.
-fn has_key(folder: &Folder, key: Key) -> bool {
-    folder.blocks.keys(key, 1) == [key]
 }
 
 /// Converts the result of a write or a removal, and records a failure of the disk. That does not stop the

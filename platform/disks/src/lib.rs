@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `folders` | the union: which folder takes a block, and what the failure of one means |
 //! | `folder` | checks that one folder is this member's own, and that it works |
+//! | `indexing` | maintains each folder's index of blocks, in the data directory |
 //! | `copies` | the copies of the folders' labels in the data directory |
 //! | `watchdog` | detects a disk that hangs |
 //!
@@ -14,9 +15,11 @@
 mod copies;
 mod folder;
 mod folders;
+mod indexing;
 #[cfg(test)]
 mod tests;
 mod watchdog;
 
 pub use folder::{FolderError, Holder, Known};
 pub use folders::{FolderState, Folders, device};
+pub use indexing::IndexMaintenance;

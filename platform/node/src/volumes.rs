@@ -55,6 +55,7 @@ pub struct RunningVolumes {
 impl RunningVolumes {
     /// Makes the volumes [available](Cluster::volumes) to the services.
     pub fn new(cluster: &Arc<Cluster>, runtime: Runtime, folders: Folders) -> Self {
+        folders.set_page_cache(&cluster.node.accounts.page_cache);
         let folders = Arc::new(folders);
         let volumes = VolumeHost::volumes(cluster, runtime.handle(), &folders);
         cluster.set_volumes(Some(VolumeAccess {

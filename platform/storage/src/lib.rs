@@ -55,7 +55,6 @@ mod increment;
 mod layer;
 mod layout;
 mod paced;
-mod page_cache;
 mod pages;
 mod private;
 mod state_file;
@@ -70,7 +69,7 @@ pub use generation::{activate, move_aside, set_aside};
 pub use image::ImageError;
 pub use image_file::{Image, ImageReader, ImageWriter};
 pub use increment::LockState;
-pub use page_cache::PageCache;
+pub use quorate_page_cache::PageCache;
 pub use store::{Store, View};
 pub use verification::{Verifier, before_unwinding, require_verification};
 

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_kv::{LeaseId, Meta, PageStore, Record, Revision, Size, Storage, VisitHead};
+use quorate_page_cache::{Owner, PageCache};
 use redb::StorageBackend;
 
 use crate::checkpoint::{Checkpoint, Committed, Retired};
@@ -21,7 +22,6 @@ use crate::image_file::{Image, ImageReader};
 use crate::layer::Layer;
 use crate::layout;
 use crate::paced::Disk;
-use crate::page_cache::{Owner, PageCache};
 use crate::state_file::{ReleaseGuard, Saved, StateFile};
 use crate::verification::{Marker, Verifier};
 

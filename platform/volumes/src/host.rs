@@ -133,9 +133,30 @@ pub trait Host: Send + Sync {
     /// Returns true if the block is durable here, and not in doubt after a failed read (see `read_block`).
     fn has_block(&self, block: BlockId) -> bool;
 
+    /// Like `has_block`, which returns false at a damaged page of the disk's index. This fails there.
+    fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
+        Ok(self.has_block(block))
+    }
+
     /// Returns the durable blocks from `from` on, in ascending order. This includes blocks that are in doubt
-    /// after a failed read (see `read_block`).
+    /// after a failed read (see `read_block`). It omits those of a damaged page of the disk's index. The host
+    /// requests a repair once it has rebuilt that page.
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId>;
+
+    /// Like `blocks`, but fails at a damaged page. It is for callers that conclude that no block is left.
+    fn try_blocks(&self, from: BlockId, limit: usize) -> Result<Vec<BlockId>, Error> {
+        Ok(self.blocks(from, limit))
+    }
+
+    /// Compares what a saved index says of these blocks with the disk. A block that fails this is in doubt.
+    fn verify_listed<'a>(&'a self, _blocks: &'a [BlockId]) -> Task<'a, Result<(), Error>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Returns true while a page of the disk's index is known to be damaged.
+    fn is_index_damaged(&self) -> bool {
+        false
+    }
 
     /// Returns the number of blocks and their total bytes.
     fn usage(&self) -> (u64, u64);

@@ -11,6 +11,9 @@ use crate::faults::FaultClass;
 
 impl World {
     pub fn flip(&mut self, id: u64) -> Option<()> {
+        if self.flip_in_index(id).is_some() {
+            return Some(());
+        }
         let block = self.pick(&self.members[&id].block_ids())?;
         if !self.members[&id].has_sound(block) || !self.can_lose_copy(block) {
             return None;
@@ -40,6 +43,7 @@ impl World {
     pub fn trouble_disk(&mut self, id: u64, fault: FaultClass) {
         note!(self, "the disk of member {id} has the fault {}", fault.name());
         self.troubled_disks.insert(id);
+        self.flip_in_index(id);
         let mut random = self.random.fork();
         let member = self.member(id);
         match fault {

@@ -8,7 +8,6 @@ use quorate_files::folder::{Consent, Facts, Label, Origin, Verdict, judge};
 use quorate_kv::GroupKind;
 use quorate_wal::Disk;
 
-use super::member::open_blocks;
 use super::world::{Sim, World, note};
 use crate::plant::Plant;
 
@@ -88,9 +87,9 @@ impl Sim {
             _ if self.has(Plant::ForeignFolderTaken) => Label::default(),
             verdict => return Err(format!("{verdict:?}")),
         };
+        let blocks = world.open_blocks_of(id).map_err(|error| error.to_string())?;
         let member = world.member(id);
         let held = member.block_ids();
-        let blocks = open_blocks(&member.disk).map_err(|error| error.to_string())?;
         let notices = blocks.take_notices();
         if self.has(Plant::StartDropsPacks) && member.has_io_errors {
             let failed = notices.iter().filter(|notice| notice.is_warning());
@@ -114,10 +113,11 @@ impl Sim {
             let (has_recovered, files) = self.with(|world| {
                 let was_loaded = is_loaded;
                 is_loaded = is_loaded || world.load(id);
+                let has_changed = world.maintain_index(id) || is_loaded != was_loaded;
                 let member = world.member(id);
                 let failure = member.is_read_only.then(|| String::from("the file system is read-only"));
                 let had_failed = std::mem::replace(&mut member.folder.failure, failure).is_some();
-                ((had_failed && !member.is_read_only) || is_loaded != was_loaded, world.files(id))
+                ((had_failed && !member.is_read_only) || has_changed, world.files(id))
             });
             if let Some(files) = files.filter(|_| has_recovered) {
                 _ = files.serve(Request::Repair).await;

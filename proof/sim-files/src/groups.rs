@@ -3,9 +3,11 @@
 //! The checks treat a command as committed as soon as any replica has applied it. No client gets a reply
 //! before then.
 
+use std::collections::BTreeSet;
+
 use quorate_checker::objects::{self, Change, Step};
 use quorate_files::{
-    Answer, Candidate, Command, Condition, Delete, Error, List, Operation, Outcome, Proposal, Query,
+    Answer, BlobId, Candidate, Command, Condition, Delete, Error, List, Operation, Outcome, Proposal, Query,
     VersionId, bucket,
 };
 use quorate_group::FIRST_GROUP;
@@ -324,6 +326,17 @@ impl Sim {
         self.propose(member, id, command, time_ms).await
     }
 
+    /// Implements [`Plant::DamagedPageHidesKeys`].
+    fn hidden_by_damage(&self, query: &Query) -> Vec<BlobId> {
+        match query {
+            // The damaged page has a quarter of the blobs.
+            Query::Unlisted(blobs) | Query::Uncommitted(blobs) if self.has(Plant::DamagedPageHidesKeys) => {
+                blobs.iter().copied().filter(|blob| blob.nonce % 4 == 0).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Answers a query at a member's replica of a bucket, with the planted bug if there is one.
     pub async fn query(&self, member: u64, group: u32, mut query: Query) -> Result<Answer, Error> {
         let mut asked_revision = 0;
@@ -345,6 +358,7 @@ impl Sim {
             _ => {}
         }
         let unlisted = self.taken_for_unlisted(group, &query);
+        let hidden = self.hidden_by_damage(&query);
         let has_position = matches!(&query, Query::BlobChanges(asked) if asked.position.is_some());
         let (end, answer) = channel();
         self.with(|world| {
@@ -362,6 +376,9 @@ impl Sim {
         }
         match &mut answer {
             Answer::Objects(page) if asked_revision != 0 => page.revision = asked_revision,
+            Answer::Unlisted { blobs, .. } | Answer::Uncommitted(blobs) if !hidden.is_empty() => {
+                *blobs = BTreeSet::from_iter(blobs.drain(..).chain(hidden)).into_iter().collect();
+            }
             Answer::Unlisted { epoch, .. } if self.has(Plant::SweptTooEarly) => *epoch = 2 * *epoch + 2,
             Answer::Unlisted { epoch, .. } => *epoch += hidden_sweeps,
             Answer::BlobChanges(page) if has_position && self.has(Plant::GapSkipped) => {

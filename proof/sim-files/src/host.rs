@@ -171,6 +171,7 @@ impl World {
         let held = member.block_ids();
         if power {
             member.disk.crash(|bound| random.below(bound));
+            member.index_disk.crash(|bound| random.below(bound));
         }
         (member.files, member.blocks, member.streams) = (None, None, None);
         member.survey(&held);
@@ -369,7 +370,7 @@ impl Host for Process {
             if let Err(error) = &read {
                 if self.sim.has(Plant::ReadErrorDropsBlock) {
                     _ = member.open().remove(&[block.to_key()]);
-                } else if !member.has_io_errors && member.has_sound(block) {
+                } else if !member.has_io_errors && member.lists(block) && member.has_sound(block) {
                     world.fail("Available", format!("member {} does not read {block:?}: {error}", self.id));
                 }
                 world.count("reads failed");
@@ -402,9 +403,28 @@ impl Host for Process {
         self.sim.world().member(self.id).confirms(block) || lock(&self.unsynced).contains(&block)
     }
 
+    fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
+        let is_stored = self.sim.world().member(self.id).open().try_contains(block.to_key());
+        Ok(is_stored.map_err(|_| Error::Unavailable)? || lock(&self.unsynced).contains(&block))
+    }
+
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
         let keys = self.sim.world().member(self.id).open().keys(from.to_key(), limit);
         keys.into_iter().map(BlockId::from_key).collect()
+    }
+
+    fn try_blocks(&self, from: BlockId, limit: usize) -> Result<Vec<BlockId>, Error> {
+        let keys = self.sim.world().member(self.id).open().try_keys(from.to_key(), limit);
+        Ok(keys.map_err(|_| Error::Unavailable)?.into_iter().map(BlockId::from_key).collect())
+    }
+
+    fn verify_listed<'a>(&'a self, blocks: &'a [BlockId]) -> Task<'a, Result<(), Error>> {
+        let verify = |block: &BlockId| self.sim.world().member(self.id).open().verify_slot(block.to_key());
+        Box::pin(async move { blocks.iter().try_for_each(verify).map_err(|_| Error::Unavailable) })
+    }
+
+    fn is_index_damaged(&self) -> bool {
+        self.sim.world().member(self.id).open().is_index_damaged()
     }
 
     fn usage(&self) -> (u64, u64) {

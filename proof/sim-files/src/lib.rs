@@ -63,6 +63,7 @@
 //! member starts whatever state its disk is in, and can read from a disk that is full or read-only.
 #![forbid(unsafe_code)]
 
+mod block_index;
 mod clients;
 mod copies;
 mod disks;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_blocks::{BlockError, Blocks};
+use quorate_blocks::Blocks;
 use quorate_files::folder::Origin;
 use quorate_files::{BlockId, FreeSpace, ObjectStore};
 use quorate_streams::Streams;
@@ -29,6 +29,10 @@ pub struct Member {
     pub started_at: u64,
     pub agreed_at: u64,
     pub disk: MemoryDisk,
+    /// The part of the data directory that has the index of the blocks.
+    pub index_disk: MemoryDisk,
+    /// Whether a fault has ever flipped a bit there.
+    pub was_index_flipped: bool,
     pub folder: Folder,
     /// Blocks that were durable and are still on the disk, but are unknown to the member's process, for
     /// example because it is down. Each maps to its bytes on the disk.
@@ -60,8 +64,8 @@ pub struct Member {
     pub flipped: BTreeSet<BlockId>,
 }
 
-pub fn open_blocks(disk: &MemoryDisk) -> Result<Blocks<MemoryDisk>, BlockError> {
-    Blocks::open(disk.clone(), 1, quorate_blocks::Options { pack_blocks: 6, ..Default::default() })
+pub fn unloaded_blocks(disk: &MemoryDisk) -> Blocks<MemoryDisk> {
+    Blocks::unloaded(disk.clone(), 1, quorate_blocks::Options { pack_blocks: 6, ..Default::default() })
 }
 
 fn raw(disk: &MemoryDisk, blocks: &Blocks<MemoryDisk>, block: BlockId) -> Option<Bytes> {
@@ -78,6 +82,8 @@ impl Member {
             started_at: 0,
             agreed_at: 0,
             disk: MemoryDisk::new(),
+            index_disk: MemoryDisk::new(),
+            was_index_flipped: false,
             folder: Folder { origin: Some(origin), ..Folder::default() },
             dormant: BTreeMap::new(),
             room: ROOM,
@@ -152,7 +158,8 @@ impl Member {
         self.dormant.clear();
         if !unlisted.is_empty() {
             let copy = self.disk.duplicate();
-            let blocks = open_blocks(&copy).expect("a disk that works can be opened");
+            let blocks = unloaded_blocks(&copy);
+            blocks.load().expect("a disk that works can be opened");
             let found = |block| Some((block, raw(&copy, &blocks, block)?));
             self.dormant = unlisted.into_iter().filter_map(found).collect();
         }

@@ -137,7 +137,13 @@ async fn check_repair_ends(sim: &Sim) -> Verdict {
 /// at its next start, and says so in its log.
 async fn restart_incomplete(sim: &Sim) {
     let incomplete = |world: &mut World| {
-        world.up().into_iter().filter(|id| world.members[id].has_dormant()).collect::<Vec<_>>()
+        // Even without a block, such an entry keeps an earlier code from being removed.
+        let is_incomplete = |id: &u64| {
+            let member = &world.members[id];
+            let has_unread_slots = member.open().has_unlisted() && !member.open().is_index_damaged();
+            member.has_dormant() || (world.settings.store.has_erasure && has_unread_slots)
+        };
+        world.up().into_iter().filter(is_incomplete).collect::<Vec<_>>()
     };
     if !sim.with(incomplete).is_empty() {
         // Wait first: a file that was entirely unreadable is loaded again without a restart.

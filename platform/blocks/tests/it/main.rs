@@ -3,15 +3,30 @@
 
 mod damage;
 mod doubt;
+mod index;
 mod model;
 mod real;
 
-use quorate_blocks::{Blocks, Key, MemoryDisk, Options};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_blocks::{Blocks, IndexOptions, Key, MemoryDisk, Options};
 
 const CLUSTER: u64 = 0xc1;
+const OPTIONS: Options = Options { pack_bytes: 40_000, pack_blocks: 5 };
 
 fn open(disk: &MemoryDisk) -> Blocks<MemoryDisk> {
-    Blocks::open(disk.clone(), CLUSTER, Options { pack_bytes: 40_000, pack_blocks: 5 }).unwrap()
+    Blocks::open(disk.clone(), CLUSTER, OPTIONS).unwrap()
+}
+
+/// Opens a store whose index has three entries in a page.
+fn open_indexed(disk: &MemoryDisk, index: &MemoryDisk) -> Blocks<MemoryDisk> {
+    static STARTS: AtomicU64 = AtomicU64::new(0);
+    let blocks = Blocks::unloaded(disk.clone(), CLUSTER, OPTIONS);
+    let nonce = STARTS.fetch_add(1, Ordering::Relaxed) << 32;
+    blocks.set_index_disk(index.clone(), IndexOptions { min_blocks: 1, page_entries: 3 }, nonce, |_| true);
+    // The tests with faults may keep the disk from being listed.
+    _ = blocks.load();
+    blocks
 }
 
 fn key(number: u8) -> Key {

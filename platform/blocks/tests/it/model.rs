@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_blocks::{Appended, BlockError, Blocks, MemoryDisk, Options};
 use quorate_wal::{Injection, Operation};
 
-use crate::{CLUSTER, data, key, open};
+use crate::{CLUSTER, data, key, open, open_indexed};
 
 const KEYS: u8 = 12;
 
@@ -132,6 +132,46 @@ fn run(seed: u64, nth: u64, count: u64, injection: Injection) -> bool {
     blocks.remove(&blocks.keys(key(0), 100)).unwrap();
     assert_eq!(disk.sizes(), [], "{case}");
     seen.load(Ordering::Relaxed) > nth
+}
+
+/// Like `run`, with a saved index. The fault hits the packs for even seeds, and the index for odd ones.
+fn run_indexed(seed: u64, nth: u64, injection: Injection) -> bool {
+    let case = format!("seed {seed}, {injection:?} at {nth}");
+    let disks = [MemoryDisk::new(), MemoryDisk::new()];
+    let seen = inject(&disks[seed as usize % 2], nth, 1, injection);
+    let mut random = Random(seed);
+    let mut model = Model::default();
+    let mut blocks = open_indexed(&disks[0], &disks[1]);
+    for _ in 0..3 {
+        for _ in 0..25 {
+            _ = model.step(&blocks, &mut random);
+            model.has_failed = seen.load(Ordering::Relaxed) > nth;
+            match random.below(6) {
+                0 | 1 => _ = blocks.checkpoint_index(),
+                2 => _ = blocks.save_index_manifest(),
+                _ => {}
+            }
+        }
+        model.pending.clear();
+        disks.iter().for_each(|disk| disk.crash(|bound| random.below(bound)));
+        let [packs, index] = disks.each_ref().map(MemoryDisk::duplicate);
+        let from_tables = open(&packs.duplicate());
+        let restored = open_indexed(&packs, &index);
+        assert_eq!(restored.keys(key(0), 100), from_tables.keys(key(0), 100), "{case}");
+        assert_eq!(restored.bytes_by_prefix(), from_tables.bytes_by_prefix(), "{case}");
+        assert_eq!(restored.take_index_warnings(), [""; 0], "{case}");
+        model.check(&restored, &case);
+        blocks = open_indexed(&disks[0], &disks[1]);
+    }
+    seen.load(Ordering::Relaxed) > nth
+}
+
+#[test]
+fn after_any_failure_and_crash_a_saved_index_lists_what_the_tables_do() {
+    for (seed, injection) in (0..8).flat_map(|seed| [(seed, Injection::Halt), (seed, Injection::IoError)]) {
+        let operations = (0..).take_while(|nth| run_indexed(seed, *nth, injection)).count();
+        assert!(operations > 20, "seed {seed} has only {operations} operations");
+    }
 }
 
 fn at_every_operation(count: u64, injection: Injection) {

@@ -116,7 +116,7 @@ fn of_erasure(directory: &Directory, report: &CodingReport) -> [Family; 7] {
     .map(|(kind, name, help, value)| one(kind, name, help, value as i64))
 }
 
-fn of_folders(folders: &Folders) -> [Family; 2] {
+fn of_folders(folders: &Folders) -> [Family; 3] {
     let family = |name, help, value: fn(&FolderState) -> i64| {
         let sample = |state: FolderState| {
             // The encoder does not escape the values of labels.
@@ -133,5 +133,10 @@ fn of_folders(folders: &Folders) -> [Family; 2] {
         family("quorate_files_folder_used_bytes", "Space that a folder's blocks take", |it| {
             it.used_bytes as i64
         }),
+        family(
+            "quorate_files_folder_index_entries_in_memory",
+            "Blocks of a folder that its index file lacks",
+            |it| it.index_entries_in_memory as i64,
+        ),
     ]
 }

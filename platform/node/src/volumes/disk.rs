@@ -93,18 +93,8 @@ impl Disk {
         // failed read. So each unreadable block is logged once, and nothing is logged if the whole folder is
         // gone.
         let is_news = self.has_block(block);
-        let read = async {
-            let turn = match self.folders.source_of(block.to_key()) {
-                Some(number) => Arc::clone(&self.reads[number]).acquire_owned().await.ok(),
-                None => None,
-            };
-            self.run(move |folders| {
-                let _turn = turn;
-                folders.read(block.to_key(), offset, length)
-            })
-            .await
-        };
-        let read = self.unless_stalled(read).await?;
+        let source = self.folders.source_of(block.to_key());
+        let read = self.run_read(source, move |folders| folders.read(block.to_key(), offset, length)).await?;
         let read = read.inspect_err(|error| {
             if is_news {
                 tracing::warn!(?block, "{error}");
@@ -121,6 +111,37 @@ impl Disk {
         let keys: Vec<_> = removed.into_iter().map(BlockId::to_key).collect();
         let stalls = self.folders.stalls();
         self.unless_stalled(self.run(move |folders| folders.remove(&keys, stalls))).await?
+    }
+
+    pub async fn verify_slots(&self, blocks: &[BlockId]) -> Result<(), Error> {
+        let keys: Arc<[_]> = blocks.iter().map(|block| block.to_key()).collect();
+        for number in (0..self.reads.len()).filter(|number| self.folders.needs_verification(*number, &keys)) {
+            let keys = Arc::clone(&keys);
+            let verified =
+                self.run_read(Some(number), move |folders| folders.verify_slots(number, &keys)).await?;
+            verified.map_err(|_| Error::Unavailable)?;
+        }
+        Ok(())
+    }
+
+    /// Runs a call within the limit on the reads of a folder.
+    async fn run_read<T: Send + 'static>(
+        &self,
+        folder: Option<usize>,
+        work: impl FnOnce(&Folders) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let read = async {
+            let turn = match folder {
+                Some(number) => Arc::clone(&self.reads[number]).acquire_owned().await.ok(),
+                None => None,
+            };
+            self.run(move |folders| {
+                let _turn = turn;
+                work(folders)
+            })
+            .await
+        };
+        self.unless_stalled(read).await
     }
 
     /// Waits for a call, but gives up if a disk is found to hang meanwhile. A retry then avoids that disk.

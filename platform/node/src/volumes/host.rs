@@ -189,8 +189,25 @@ impl Host for VolumeHost {
         self.disk.has_block(block)
     }
 
+    fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
+        self.disk.folders.try_contains(block.to_key()).map_err(|_| Error::Unavailable)
+    }
+
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
         self.disk.folders.keys(from.to_key(), limit).into_iter().map(BlockId::from_key).collect()
+    }
+
+    fn try_blocks(&self, from: BlockId, limit: usize) -> Result<Vec<BlockId>, Error> {
+        let keys = self.disk.folders.try_keys(from.to_key(), limit).map_err(|_| Error::Unavailable)?;
+        Ok(keys.into_iter().map(BlockId::from_key).collect())
+    }
+
+    fn verify_listed<'a>(&'a self, blocks: &'a [BlockId]) -> Task<'a, Result<(), Error>> {
+        Box::pin(self.disk.verify_slots(blocks))
+    }
+
+    fn is_index_damaged(&self) -> bool {
+        self.disk.folders.is_index_damaged()
     }
 
     fn usage(&self) -> (u64, u64) {

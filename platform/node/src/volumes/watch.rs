@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3};
-use quorate_disks::{Folders, Known};
-use quorate_kv::{Command, DirectoryChange};
+use futures_util::future::{join_all, join4};
+use quorate_disks::{Folders, IndexMaintenance, Known};
+use quorate_kv::{Command, DirectoryChange, levels};
 use quorate_volumes::{Request, Volumes};
 
 use crate::cluster::Cluster;
@@ -15,7 +15,14 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Checks the folders of blocks periodically, until the member stops. A disk that hangs delays no other.
 pub async fn watch_folders(cluster: Arc<Cluster>, folders: Arc<Folders>, volumes: Volumes) {
     let checks = (0..folders.count()).map(|number| watch_folder(&cluster, &folders, number, &volumes));
-    join3(join_all(checks), watch_failures(&cluster, &folders), remove_duplicates(&folders)).await;
+    let indexes = (0..folders.count()).map(|number| maintain_index(&cluster, &folders, number));
+    join4(
+        join_all(checks),
+        join_all(indexes),
+        watch_failures(&cluster, &folders),
+        remove_duplicates(&folders),
+    )
+    .await;
 }
 
 /// Looks for disks that hang, and records an event when a folder begins or ceases to fail.
@@ -32,6 +39,20 @@ async fn watch_failures(cluster: &Cluster, folders: &Folders) {
                 cluster.node.events.note(action, &format!("failed_folder {}", state.path.display()));
             }
         }
+    }
+}
+
+async fn maintain_index(cluster: &Cluster, folders: &Arc<Folders>, number: usize) {
+    let mut maintenance = IndexMaintenance::new(folders, number);
+    loop {
+        let may_save = cluster.node.level.get() >= levels::PAGED_INDEXES;
+        let step = tokio::task::spawn_blocking(move || {
+            maintenance.step(may_save);
+            maintenance
+        });
+        let Ok(returned) = step.await else { return };
+        maintenance = returned;
+        tokio::time::sleep(INTERVAL).await;
     }
 }
 

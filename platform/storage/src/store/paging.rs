@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kv::{PageStore, PageVersion, StoredPage};
+use quorate_page_cache::{PageCache, PageId};
 
 use super::Store;
 use crate::database;
 use crate::error::StorageError;
-use crate::page_cache::PageCache;
 use crate::pages::{PAGE_BYTES, PageTables};
 
 impl Store {
@@ -19,17 +19,22 @@ impl Store {
         self.page_cache = Some((Arc::clone(cache), cache.new_owner()));
     }
 
+    /// Returns the part of [`Store::pending_bytes`] that is pages of the index.
+    pub fn pending_page_bytes(&self) -> u64 {
+        self.pending.all_bytes() - self.pending.bytes
+    }
+
     fn saved_pages(&self) -> Option<&PageTables> {
         self.saved.reading()?.pages.as_ref()
     }
 
-    fn read_page(&self, page: PageVersion) -> Bytes {
+    fn read_page(&self, page: PageVersion) -> Result<Bytes, StorageError> {
         let read = || {
             self.saved_pages()
                 .ok_or_else(|| StorageError::page(self.path(), page.id))?
                 .content(self.path(), page)
         };
-        self.file.or_fatal(database::guarded(self.path(), read))
+        database::guarded(self.path(), read)
     }
 }
 
@@ -42,8 +47,11 @@ impl PageStore for Store {
         match (self.layers().find_map(|layer| layer.pages.get(&page.id)), &self.page_cache) {
             (Some(Some(unsaved)), _) if unsaved.version == page.version => unsaved.content.clone(),
             (Some(_), _) => self.file.or_fatal(Err(StorageError::page(self.path(), page.id))),
-            (None, Some((cache, owner))) => cache.get_or_read(*owner, page, || self.read_page(page)),
-            (None, None) => self.read_page(page),
+            (None, Some((cache, owner))) => {
+                let id = PageId { owner: *owner, number: page.id, version: page.version };
+                self.file.or_fatal(cache.get_or_read(id, || self.read_page(page)))
+            }
+            (None, None) => self.file.or_fatal(self.read_page(page)),
         }
     }
 

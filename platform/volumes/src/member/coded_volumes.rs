@@ -5,13 +5,13 @@
 //! complete. So if all holders are empty, and none of them misses a fragment, nothing needs the volume.
 
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use quorate_directory::{DirectoryChange, ErasureChange, GroupKind, Move, Placement};
 use quorate_group::cluster::placement;
 
 use super::volumes::Volumes;
-use crate::blob::BlockId;
 use crate::error::Error;
 use crate::host::Severity;
 use crate::message::{Request, Response};
@@ -90,6 +90,16 @@ impl Volumes {
         }
     }
 
+    /// Says why this member keeps an earlier code from being removed, if its disk is the cause.
+    pub(super) fn obstacle_to_removal(&self) -> Option<String> {
+        let directory = self.host.directory();
+        let is_held_up =
+            self.host.disk().has_unlisted && self.own_volumes().keys().any(|id| directory.is_retired(*id));
+        let why = "some of its packs cannot be read, and may have fragments of an earlier code; restart it, and \
+                   drain it if that does not help";
+        is_held_up.then(|| why.into())
+    }
+
     /// Returns those of these volumes of which this member certainly has no fragment, and misses none. A disk
     /// that has failed only seems empty.
     pub(super) fn emptied(&self, mut volumes: Vec<Move>) -> Vec<u32> {
@@ -100,7 +110,7 @@ impl Volumes {
                     state.complete.get(&volume.id) == Some(&volume.generation)
                         && !state.stale.doubts(volume.id)
                 })
-                && self.blocks_of(BlockId::first_of(volume.id), 1).is_empty()
+                && self.has_no_block_of(volume.id)
         });
         volumes.into_iter().map(|volume| volume.id).collect()
     }

@@ -64,16 +64,26 @@ impl Volumes {
     /// Returns those of `pieces` that this member does not confirm. All must belong to one volume, and to one
     /// position. The caller may remove its own pieces because this member has the rest.
     ///
-    /// Fails with `NotHere` unless this member [keeps](Self::is_keeping) such pieces.
-    pub(super) fn missing_of(&self, mut pieces: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
+    /// Fails with `NotHere` unless this member [keeps](Self::is_keeping) such pieces. Also fails if the
+    /// disk's index cannot tell.
+    pub(super) fn missing_of(&self, pieces: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
         if !pieces.first().is_none_or(|piece| self.is_keeping(*piece)) {
             return Err(Error::NotHere);
         }
         // The mark is read first. A piece that is marked later is removed only on later confirmations.
-        pieces.retain(|piece| {
-            self.state(|state| state.marked.contains_key(piece)) || !self.host.has_block(*piece)
-        });
-        Ok(pieces)
+        let mut missing = Vec::new();
+        for piece in pieces {
+            if self.state(|state| state.marked.contains_key(&piece)) || !self.host.try_has_block(piece)? {
+                missing.push(piece);
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Like `missing_of`, but does not rely on a saved index alone.
+    pub(super) async fn verified_missing_of(&self, pieces: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
+        self.host.verify_listed(&pieces).await?;
+        self.missing_of(pieces)
     }
 
     /// Reads the pieces that this member confirms, and returns their checksums.

@@ -11,11 +11,14 @@ use core::ops::Range;
 use bytes::Bytes;
 use quorate_directory::levels;
 
-use super::reading::{Attempt, Experience, Section};
+use super::reading::{Attempt, Experience, Section, concatenated};
 use super::volumes::Volumes;
 use crate::blob::Blob;
 use crate::error::Error;
 use crate::message::Request;
+
+/// The parts of a smaller section are concatenated, since a copy costs less than a write for each of them.
+const MIN_PARTED_BYTES: u32 = 256 << 10;
 
 /// A read of a byte range from a sequence of blobs. See the [module](self).
 pub struct Download {
@@ -26,6 +29,8 @@ pub struct Download {
     blobs: VecDeque<Blob>,
     range: Range<u64>,
     asked: VecDeque<(Section, Attempt)>,
+    /// The remaining parts of the section that was read last.
+    parts: VecDeque<Bytes>,
     max_asked: usize,
     max_section_bytes: u32,
     seen: Experience,
@@ -43,6 +48,7 @@ impl Volumes {
             blobs: blobs.iter().copied().collect(),
             range: range.start.min(range.end)..range.end,
             asked: VecDeque::new(),
+            parts: VecDeque::new(),
             max_asked: self.options.read_blocks,
             max_section_bytes: u32::MAX,
             seen: Experience::default(),
@@ -64,17 +70,25 @@ impl Download {
     /// again after that.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         self.retain_blobs();
+        if let Some(part) = self.parts.pop_front() {
+            return Ok(Some(part));
+        }
         while self.asked.len() < self.max_asked
             && let Some(section) = self.next_section()
         {
             self.asked.push_back((section, self.volumes.start_attempt(section, &self.seen)));
         }
         let Some((section, attempt)) = self.asked.pop_front() else { return Ok(None) };
-        let data = match self.volumes.finish_attempt(attempt, &mut self.seen).await {
-            Some(data) => data,
-            None => self.read_again(section).await?,
+        let parts = match self.volumes.finish_attempt(attempt, &mut self.seen).await {
+            Some(parts) if section.length >= MIN_PARTED_BYTES => parts,
+            Some(parts) => [concatenated(parts)].into(),
+            None => [self.read_again(section).await?].into(),
         };
-        if data.len() == section.length as usize { Ok(Some(data)) } else { Err(Error::Unreadable) }
+        if parts.iter().map(Bytes::len).sum::<usize>() != section.length as usize {
+            return Err(Error::Unreadable);
+        }
+        self.parts = parts.into();
+        Ok(self.parts.pop_front())
     }
 
     async fn read_again(&mut self, section: Section) -> Result<Bytes, Error> {

@@ -26,18 +26,17 @@ impl Volumes {
 
     pub fn coding_report(&self) -> CodingReport {
         let (_, fragments) = self.missing_by_form();
-        CodingReport {
-            volume_bytes: self.bytes_by_volume(),
-            fragments,
-            ..self.state(|state| state.coding.clone())
-        }
+        let report = self.state(|state| state.coding.clone());
+        let obstacle = report.obstacle.or_else(|| self.obstacle_to_removal());
+        CodingReport { volume_bytes: self.bytes_by_volume(), fragments, obstacle, ..report }
     }
 
     /// Returns the number of copies that this member lacks, and the state of its fragments.
     pub fn missing_by_form(&self) -> (u64, FragmentsReport) {
+        let is_index_damaged = self.host.is_index_damaged();
         self.state(|state| {
             let mut fragments = state.coding.fragments.clone();
-            fragments.complete.retain(|volume, _| !state.stale.doubts(*volume));
+            fragments.complete.retain(|volume, _| !is_index_damaged && !state.stale.doubts(*volume));
             (state.report.missing.saturating_sub(fragments.missing.values().sum()), fragments)
         })
     }
@@ -58,11 +57,11 @@ impl Volumes {
         let (DiskState { failure, used_bytes, .. }, has_volumes) = (self.host.disk(), self.has_volumes());
         let clock_offset_ms = self.clock_offset_ms().unwrap_or(0);
         // A member refuses new blocks while it is being removed, so its count of missing blocks may be too
-        // low.
-        let is_leaving = self.is_being_removed();
+        // low. The same holds while it cannot find the blocks of a damaged page.
+        let may_lack_more = self.is_being_removed() || self.host.is_index_damaged();
         self.state(|state| {
             let is_current =
-                !is_leaving && state.stale.is_empty() && state.counted.as_ref() == Some(&volumes);
+                !may_lack_more && state.stale.is_empty() && state.counted.as_ref() == Some(&volumes);
             let has_missed = |(member, peer): (&u64, &Peer)| peer.has_hints().then_some(*member);
             Health {
                 report,

@@ -7,15 +7,61 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
+use super::forms::Form;
 use super::reading::{Experience, Section};
 use super::volumes::Volumes;
 use crate::blob::{Blob, BlobId, BlockId};
+use crate::error::Error;
 use crate::message::{Request, Response};
 
 /// The maximum number of blocks in one `Request::Lacks`.
 const BATCH_BLOCKS: usize = 4096;
 
+/// How long a read that has failed waits for holders that are rebuilding a page of their index, and how often
+/// it asks them.
+const INDEX_REPAIR_MS: u64 = 20_000;
+const POLL_MS: u64 = 500;
+
 impl Volumes {
+    /// Like `read_anywhere`, but does not take a damaged page of an index for the loss of its blocks.
+    pub(super) async fn read_or_await_index(
+        &self,
+        section: Section,
+        seen: &mut Experience,
+    ) -> Result<Bytes, Error> {
+        match self.read_anywhere(section, seen).await {
+            Err(_) if self.await_confirmation(section.block).await => self.read_anywhere(section, seen).await,
+            result => result,
+        }
+    }
+
+    /// Waits until the responsive holders can tell whether they have their pieces of a block. Returns true if
+    /// they have enough of one form.
+    async fn await_confirmation(&self, block: BlockId) -> bool {
+        let deadline = self.now_ms() + INDEX_REPAIR_MS;
+        let is_responsive = |member| self.is_up(member) && !self.is_suspected(member);
+        for form in Form::all(&self.host.directory(), block.volume) {
+            let mut confirmed = 0;
+            for (member, position) in Vec::from_iter(form.holders()) {
+                while is_responsive(member) {
+                    match self.ask(member, Request::Lacks([form.piece(block, position)].into())).await {
+                        Err(Error::Unavailable) if self.now_ms() < deadline => self.host.sleep(POLL_MS).await,
+                        answer => {
+                            confirmed += usize::from(answer == Ok(Response::Blocks(Vec::new())));
+                            break;
+                        }
+                    }
+                }
+            }
+            if confirmed >= form.threshold() {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Returns the ids of the unreadable `blobs`. A blob is unreadable if no running member can read one of
     /// its blocks.
     pub async fn unreadable(&self, owner: u32, blobs: impl Iterator<Item = Blob>) -> BTreeSet<BlobId> {
@@ -63,7 +109,7 @@ impl Volumes {
         for block in self.without_stripe(blocks, None).await {
             let seen = &mut Experience::default();
             if !unreadable.contains(&block.blob())
-                && self.read_anywhere(Section::whole(block), seen).await.is_err()
+                && self.read_or_await_index(Section::whole(block), seen).await.is_err()
             {
                 unreadable.insert(block.blob());
             }

@@ -114,7 +114,16 @@ impl StripeRead {
         }
     }
 
-    async fn finish(mut self, volumes: &Volumes, seen: &mut Experience, is_last_pass: bool) -> Option<Bytes> {
+    async fn finish(self, volumes: &Volumes, seen: &mut Experience, is_last_pass: bool) -> Option<Bytes> {
+        self.finish_in_parts(volumes, seen, is_last_pass).await.map(concatenated)
+    }
+
+    async fn finish_in_parts(
+        mut self,
+        volumes: &Volumes,
+        seen: &mut Experience,
+        is_last_pass: bool,
+    ) -> Option<Vec<Bytes>> {
         let mut count = self.code.data().into();
         loop {
             self.ask_for(volumes, count);
@@ -126,14 +135,18 @@ impl StripeRead {
             seen.silent.extend(was_silent.then_some(member));
             self.fragments.extend(fragment.map(|fragment| (position, fragment)));
             if self.fragments.len() == count {
-                match quorate_erasure::decode(self.code, &self.fragments) {
-                    Ok(block) => return Some(block),
+                match quorate_erasure::decode_parts(self.code, &self.fragments) {
+                    Ok(parts) => return Some(parts),
                     Err(_) => count += 1,
                 }
                 volumes.state(|state| state.coding.mismatches += 1);
             }
         }
     }
+}
+
+pub(super) fn concatenated(mut parts: Vec<Bytes>) -> Bytes {
+    if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() }
 }
 
 impl Volumes {
@@ -273,23 +286,21 @@ impl Volumes {
         attempt.unwrap_or(Attempt::Skipped)
     }
 
-    pub(super) async fn finish_attempt(&self, attempt: Attempt, seen: &mut Experience) -> Option<Bytes> {
+    /// Returns the section in consecutive parts.
+    pub(super) async fn finish_attempt(&self, attempt: Attempt, seen: &mut Experience) -> Option<Vec<Bytes>> {
         let calls = match attempt {
             Attempt::Ranges(calls) => calls,
-            Attempt::Stripe(read) => return read.finish(self, seen, false).await,
+            Attempt::Stripe(read) => return read.finish_in_parts(self, seen, false).await,
             Attempt::Skipped => return None,
         };
         let mut ranges = Vec::new();
         for (member, call) in calls {
             ranges.push(self.finish_read(member, call, seen, false).await?);
         }
-        match ranges.len() {
-            1 => ranges.pop(),
-            _ => Some(ranges.concat().into()),
-        }
+        Some(ranges)
     }
 
-    /// Like `read_anywhere`, but also finds a form that this member's directory does not have yet.
+    /// Like `read_or_await_index`, but also finds a form that this member's directory does not have yet.
     pub(super) async fn read_currently(
         &self,
         section: Section,
@@ -297,7 +308,7 @@ impl Volumes {
     ) -> Result<Bytes, Error> {
         let coded = || Vec::from_iter(self.host.directory().coded_from(section.block.volume));
         let before = coded();
-        let result = self.read_anywhere(section, seen).await;
+        let result = self.read_or_await_index(section, seen).await;
         if result.is_err() && self.refresh_directory().await && coded() != before {
             return self.read_anywhere(section, seen).await;
         }
@@ -374,8 +385,8 @@ impl Volumes {
                 .await;
         }
         let ranges = self.start_ranges(form, section, seen).map_or(Attempt::Skipped, Attempt::Ranges);
-        if let Some(data) = self.finish_attempt(ranges, seen).await {
-            return Some(data);
+        if let Some(parts) = self.finish_attempt(ranges, seen).await {
+            return Some(concatenated(parts));
         }
         let _turn = self.turn_to_decode(is_last_pass).await;
         let block = self

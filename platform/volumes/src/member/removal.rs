@@ -135,8 +135,10 @@ impl Volumes {
             return Err(Error::Unconfirmed);
         }
         let mut from = BlockId::default();
-        while let Some(first) = self.host.blocks(from, 1).pop() {
-            let page = self.blocks_of(first, PAGE_BLOCKS);
+        loop {
+            let mut page = self.host.try_blocks(from, PAGE_BLOCKS)?;
+            let Some(&first) = page.first() else { break };
+            page.retain(|block| block.volume == first.volume);
             from = page.last().unwrap_or(&first).next();
             let form = Form::of(&self.host.directory(), first.volume).ok_or(Error::Unconfirmed)?;
             if form.coded.is_none() {
@@ -147,7 +149,8 @@ impl Volumes {
                 self.supply_fragments(&form, fragments).await.1.map_err(|_| Error::Unconfirmed)?;
             }
         }
-        Ok(())
+        // Blocks can also drop out of the list while the loop runs.
+        if self.host.disk().has_unlisted && !has_unlisted { Err(Error::Unconfirmed) } else { Ok(()) }
     }
 
     /// Makes sure that a majority of the volume's remaining replicas holds `blocks`, by sending each replica

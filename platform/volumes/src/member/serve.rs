@@ -37,7 +37,7 @@ impl Volumes {
             Request::Read { block, offset, length } => {
                 self.read(block, offset, length).await.map(Response::Data)?
             }
-            Request::Lacks(blocks) => Response::Blocks(self.missing_of(blocks)?),
+            Request::Lacks(blocks) => Response::Blocks(self.verified_missing_of(blocks).await?),
             Request::Moved { joining, leaving } => Response::Volumes(self.moved(joining, leaving).await?),
             Request::Full { member, for_records, for_blocks } => {
                 let said = (FreeSpace { for_records: !for_records, for_blocks: !for_blocks }, self.now_ms());
@@ -72,7 +72,7 @@ impl Volumes {
                 self.state(|state| state.removals.remove(&attempt));
                 Response::Done
             }
-            Request::Blocks(from) => Response::Blocks(self.page_of_owner(from)),
+            Request::Blocks(from) => Response::Blocks(self.page_of_owner(from)?),
             Request::Retain { owner, blobs } => {
                 self.state(|state| state.retained.extend(blobs.into_iter().map(|blob| (owner, blob))));
                 Response::Done
@@ -80,10 +80,10 @@ impl Volumes {
         })
     }
 
-    fn page_of_owner(&self, from: BlockId) -> Vec<BlockId> {
-        let mut blocks = self.blocks_of(from, PAGE_BLOCKS);
-        blocks.retain(|block| block.bucket == from.bucket);
-        blocks
+    fn page_of_owner(&self, from: BlockId) -> Result<Vec<BlockId>, Error> {
+        let mut blocks = self.host.try_blocks(from, PAGE_BLOCKS)?;
+        blocks.retain(|block| block.volume == from.volume && block.bucket == from.bucket);
+        Ok(blocks)
     }
 
     /// Returns true if this member has pieces that a conversion will remove.
@@ -159,10 +159,14 @@ impl Volumes {
         self.state(|state| {
             joining.retain(|volume| own.contains_key(volume) && own.get(volume) == state.complete.get(volume))
         });
-        leaving.retain(|volume| {
-            !own.contains_key(volume) && self.blocks_of(BlockId::first_of(*volume), 1).is_empty()
-        });
+        leaving.retain(|volume| !own.contains_key(volume) && self.has_no_block_of(*volume));
         Ok([joining, leaving].concat())
+    }
+
+    /// Returns false at a damaged page of the index. Blocks in unreadable slots of packs do not count.
+    pub(super) fn has_no_block_of(&self, volume: u32) -> bool {
+        let first = self.host.try_blocks(BlockId::first_of(volume), 1);
+        first.is_ok_and(|blocks| blocks.iter().all(|block| block.volume != volume))
     }
 
     /// Returns the local blocks of `from`'s volume, starting at `from`.

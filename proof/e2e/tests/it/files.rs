@@ -5,6 +5,7 @@
 //! blocks are damaged.
 
 mod backups;
+mod block_index;
 mod buckets;
 mod budgets;
 mod comparison;

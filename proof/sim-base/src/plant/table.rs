@@ -427,6 +427,8 @@ bugs! {
         "members that are removed count on each other's fragments";
     IndexSavedApart: "index-saved-apart", FILES, "the property IndexSound",
         "a checkpoint has new records, but the pages of the index from the one before";
+    DamagedPageHidesKeys: "damaged-page-hides-keys", FILES, "the property CopiesKept",
+        "a damaged page of a bucket's index answers that its blobs are absent";
     IncrementAfterCompaction: "increment-after-compaction", FILES, "the property StateHash",
         "an incremental snapshot lacks a deletion that was compacted";
     SequencesForgotten: "sequences-forgotten", TOPICS, "the property ProducerOrder",

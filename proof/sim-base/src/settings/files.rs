@@ -73,6 +73,8 @@ pub struct Store {
     pub has_erasure: bool,
     /// Whether buckets page their indexes, and send incremental snapshots. No seed draws this.
     pub has_paging: bool,
+    /// Whether members keep the index of their blocks in a file. No seed draws this.
+    pub has_block_index: bool,
 }
 
 impl Store {
@@ -102,6 +104,7 @@ impl Store {
             has_growth: false,
             has_erasure: false,
             has_paging: false,
+            has_block_index: false,
         }
     }
 }

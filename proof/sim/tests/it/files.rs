@@ -38,6 +38,18 @@ fn the_first_seeds_with_erasure_coding_violate_no_property() {
     assert_passes(0..4, with_erasure(0));
 }
 
+/// A member starts with an unreadable slot that has no block.
+#[test]
+fn an_earlier_code_is_removed_once_its_holders_have_read_all_their_packs() {
+    assert_eq!(run(&with_erasure(1099), None).failure, None);
+}
+
+/// One replica of a new bucket hangs, and the other two learn of the bucket late.
+#[test]
+fn an_upload_to_a_new_bucket_does_not_wait_for_a_replica_that_hangs() {
+    assert_eq!(run(&with_erasure(3106), None).failure, None);
+}
+
 /// Followers that were away get snapshots, because the leader retains few entries.
 const PAGING: &str = "files.has_paging=1,retain_entries=2,checkpoint_every=3";
 
@@ -51,6 +63,21 @@ fn the_first_seeds_with_paged_indexes_violate_no_property() {
         report.stats.files.get("incremental snapshots").copied().unwrap_or(0)
     });
     assert!(increments.sum::<u64>() > 0);
+}
+
+/// With seed 24, a member is asked for its status while a page is damaged.
+#[test]
+fn the_first_seeds_with_saved_indexes_of_blocks_violate_no_property() {
+    let reports = Vec::from_iter((0..25).map(|seed| {
+        let mut options = options(seed);
+        options.plan.set("files.has_block_index=1").expect("settings");
+        let report = run(&options, None);
+        assert_eq!(report.failure, None, "seed {seed}");
+        report
+    }));
+    for event in ["starts from a saved index", "indexes repaired"] {
+        assert!(reports.iter().any(|report| report.stats.files.contains_key(event)), "no {event}");
+    }
 }
 
 /// In these runs, a follower forwards a burst of proposals over a network that reorders them.
@@ -119,6 +146,7 @@ const PLANTED: &[(Plant, &str)] = &[
     (Plant::CodedBlockFetched, "RepairEnds"),
     (Plant::FragmentsLeaveWithMember, "RemovalSafe"),
     (Plant::IndexSavedApart, "IndexSound"),
+    (Plant::DamagedPageHidesKeys, "CopiesKept"),
     (Plant::IncrementAfterCompaction, "StateHash"),
 ];
 

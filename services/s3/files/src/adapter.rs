@@ -118,8 +118,24 @@ impl volumes::Host for Adapter {
         self.host.has_block(block)
     }
 
+    fn try_has_block(&self, block: BlockId) -> Result<bool, volumes::Error> {
+        Ok(self.host.try_has_block(block)?)
+    }
+
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
         self.host.blocks(from, limit)
+    }
+
+    fn try_blocks(&self, from: BlockId, limit: usize) -> Result<Vec<BlockId>, volumes::Error> {
+        Ok(self.host.try_blocks(from, limit)?)
+    }
+
+    fn verify_listed<'a>(&'a self, blocks: &'a [BlockId]) -> Task<'a, Result<(), volumes::Error>> {
+        convert(self.host.verify_listed(blocks))
+    }
+
+    fn is_index_damaged(&self) -> bool {
+        self.host.is_index_damaged()
     }
 
     fn usage(&self) -> (u64, u64) {

@@ -107,7 +107,23 @@ pub trait Host: Send + Sync {
 
     fn has_block(&self, block: BlockId) -> bool;
 
+    fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
+        Ok(self.has_block(block))
+    }
+
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId>;
+
+    fn try_blocks(&self, from: BlockId, limit: usize) -> Result<Vec<BlockId>, Error> {
+        Ok(self.blocks(from, limit))
+    }
+
+    fn verify_listed<'a>(&'a self, _blocks: &'a [BlockId]) -> Task<'a, Result<(), Error>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn is_index_damaged(&self) -> bool {
+        false
+    }
 
     fn usage(&self) -> (u64, u64);
 

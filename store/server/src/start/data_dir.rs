@@ -8,6 +8,7 @@
 //! | `founder` | exists if the member has founded a cluster that is large enough for observers |
 //! | `removed` | exists once the member knows that it has been removed from the cluster |
 //! | `files-label`, `files-label-ID` | copies of the labels that identify the member's folders of blocks |
+//! | `files-index`, `files-index-ID` | the index of the blocks in each of these folders |
 //!
 //! A lock keeps two processes from using the directory at once. The log records which member it belongs to,
 //! which keeps another member from using the directory.

@@ -416,7 +416,14 @@ impl Bucket {
         replicas.sort_by_cached_key(|member| {
             (*member != own && store.volumes.is_suspected(*member), member ^ own)
         });
+        let mut may_be_starting = false;
         for member in replicas {
+            // A replica that has not started yet will probably answer sooner than a member that seems to
+            // hang.
+            let has_time = store.volumes.now_ms() + TIMEOUT_MS / 2 < deadline;
+            if may_be_starting && has_time && store.volumes.is_suspected(member) {
+                break;
+            }
             // The replicas tried so far may have refused because the bucket has been moved or deleted. So
             // refresh the directory before waiting for a member that seems to hang.
             if member != own
@@ -438,7 +445,8 @@ impl Bucket {
                 false => Err(Error::Unavailable),
             };
             match result {
-                Err(Error::NotHere | Error::Unavailable) => {}
+                Err(Error::NotHere) => may_be_starting = true,
+                Err(Error::Unavailable) => {}
                 Err(Error::OutcomeUnknown) if is_read => {}
                 result => return result,
             }

@@ -121,6 +121,31 @@ fn the_moment_before_a_code_has_its_volumes_is_not_reported_as_an_obstacle() {
 }
 
 #[test]
+fn a_member_says_that_its_unreadable_packs_keep_an_earlier_code() {
+    let cluster = coded();
+    let obstacles = || Vec::from_iter(reports(&cluster).into_iter().filter_map(|report| report.obstacle));
+    cluster.machine(6, |machine| machine.has_unlisted = true);
+    assert_eq!(obstacles(), [""; 0]);
+    set_code(&cluster, "off");
+    convert(&cluster);
+    assert!(matches!(&obstacles()[..], [why] if why.contains("an earlier code")), "{:?}", obstacles());
+}
+
+#[test]
+fn a_block_is_not_lost_while_its_holders_rebuild_their_indexes() {
+    for cluster in [start(), coded()] {
+        let damage = || (1..=MEMBERS).for_each(|member| cluster.machine(member, |it| it.failing_lookups = 4));
+        let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");
+        let object = cluster.run(bucket.object("k", None)).expect("an object");
+        let blobs = object.content.blobs().iter().copied();
+        damage();
+        assert_eq!(cluster.run(cluster.files(1).volumes().unreadable(bucket.id(), blobs)), [].into());
+        damage();
+        assert_eq!(cluster.get(2, "k"), Ok(content()));
+    }
+}
+
+#[test]
 fn a_read_takes_only_the_fragments_that_it_needs() {
     let cluster = coded();
     let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");

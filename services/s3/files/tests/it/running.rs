@@ -51,6 +51,8 @@ pub struct Machine {
     pub stale_directory: Option<Arc<Directory>>,
     pub is_full: bool,
     pub has_unlisted: bool,
+    /// This many more lookups fail, and so do reads until then.
+    pub failing_lookups: u32,
     pub fails_reads: bool,
     pub fails_writes: bool,
     pub stalls_writes: bool,
@@ -338,6 +340,9 @@ impl Host for Process {
         Box::pin(ready(self.own(|machine| {
             let data = machine.blocks.get(&block).ok_or(Error::NotHere)?;
             machine.reads.push(block);
+            if machine.failing_lookups > 0 {
+                return Err(Error::Damaged);
+            }
             if machine.fails_reads {
                 machine.in_doubt.insert(block);
                 return Err(Error::Unavailable);
@@ -355,6 +360,10 @@ impl Host for Process {
     }
     fn has_block(&self, block: BlockId) -> bool {
         self.own(|machine| machine.blocks.contains_key(&block) && !machine.in_doubt.contains(&block))
+    }
+    fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
+        let failure = self.own(|it| it.failing_lookups.checked_sub(1).map(|left| it.failing_lookups = left));
+        if failure.is_some() { Err(Error::Unavailable) } else { Ok(self.has_block(block)) }
     }
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
         self.own(|machine| machine.blocks.range(from..).map(|(block, _)| *block).take(limit).collect())

@@ -1,16 +1,14 @@
-//! The cache for the pages of indexes, which all stores of a member share.
+//! The cache for the pages of indexes, which all buckets and folders of blocks of a member share.
 //!
 //! It approximates LRU with two generations. A page that is used enters the young one. When that has half of
 //! the limit, the old generation is dropped, and the young one takes its place.
+#![forbid(unsafe_code)]
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use quorate_kv::PageVersion;
-
-use crate::paced::lock;
 
 /// The memory of a cached page besides its content.
 const ENTRY_BYTES: usize = 160;
@@ -25,7 +23,15 @@ pub struct PageCache {
 
 /// Tells the pages of one opened store from those of all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Owner(u64);
+pub struct Owner(u64);
+
+/// Identifies the content of a page. A page's new version replaces the old one in the cache.
+#[derive(Clone, Copy, Debug)]
+pub struct PageId {
+    pub owner: Owner,
+    pub number: u64,
+    pub version: u64,
+}
 
 #[derive(Debug, Default)]
 struct Generation {
@@ -40,8 +46,9 @@ struct CachedPage {
 }
 
 impl Generation {
-    fn get(&self, owner: Owner, page: PageVersion) -> Option<Bytes> {
-        let cached = self.pages.get(&(owner, page.id)).filter(|cached| cached.version == page.version);
+    fn get(&self, page: PageId) -> Option<Bytes> {
+        let cached =
+            self.pages.get(&(page.owner, page.number)).filter(|cached| cached.version == page.version);
         cached.map(|cached| cached.content.clone())
     }
 }
@@ -56,33 +63,38 @@ impl PageCache {
     }
 
     pub fn used_bytes(&self) -> usize {
-        lock(&self.generations).iter().map(|generation| generation.bytes).sum()
+        self.lock().iter().map(|generation| generation.bytes).sum()
     }
 
-    pub(crate) fn new_owner(&self) -> Owner {
+    fn lock(&self) -> MutexGuard<'_, [Generation; 2]> {
+        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn new_owner(&self) -> Owner {
         Owner(self.last_owner.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Returns a page from the cache, or else from `read`, which runs without a lock.
-    pub(crate) fn get_or_read(&self, owner: Owner, page: PageVersion, read: impl FnOnce() -> Bytes) -> Bytes {
-        let generations = lock(&self.generations);
-        if let Some(content) = generations[0].get(owner, page) {
-            return content;
+    pub fn get_or_read<E>(&self, page: PageId, read: impl FnOnce() -> Result<Bytes, E>) -> Result<Bytes, E> {
+        let generations = self.lock();
+        if let Some(content) = generations[0].get(page) {
+            return Ok(content);
         }
-        let old = generations[1].get(owner, page);
+        let old = generations[1].get(page);
         drop(generations);
-        let content = old.unwrap_or_else(read);
+        let content = old.map_or_else(read, Ok)?;
         // The dropped generation is freed here, after the lock is released.
-        drop(self.insert(owner, page, content.clone()));
-        content
+        drop(self.insert(page, content.clone()));
+        Ok(content)
     }
 
-    fn insert(&self, owner: Owner, page: PageVersion, content: Bytes) -> Option<Generation> {
+    fn insert(&self, page: PageId, content: Bytes) -> Option<Generation> {
         let bytes = Some(content.len() + ENTRY_BYTES).filter(|bytes| *bytes <= self.limit_bytes / 2)?;
-        let [young, old] = &mut *lock(&self.generations);
+        let [young, old] = &mut *self.lock();
         let is_full = young.bytes + bytes > self.limit_bytes / 2;
         let dropped = is_full.then(|| std::mem::replace(old, std::mem::take(young)));
-        let replaced = young.pages.insert((owner, page.id), CachedPage { version: page.version, content });
+        let replaced =
+            young.pages.insert((page.owner, page.number), CachedPage { version: page.version, content });
         young.bytes = young.bytes + bytes - replaced.map_or(0, |page| page.content.len() + ENTRY_BYTES);
         dropped
     }
@@ -94,9 +106,9 @@ mod tests {
 
     fn is_cached(cache: &PageCache, owner: Owner, id: u64, version: u64) -> bool {
         let mut is_cached = true;
-        cache.get_or_read(owner, PageVersion { id, version }, || {
+        let Ok(_) = cache.get_or_read(PageId { owner, number: id, version }, || {
             is_cached = false;
-            vec![0; 1000].into()
+            Ok::<_, std::convert::Infallible>(vec![0; 1000].into())
         });
         is_cached
     }

@@ -1,0 +1,147 @@
+//! Takes over the saved index at a start, and compares it with the packs' tables afterwards.
+//!
+//! | a pack's stamp, beside that in the manifest | what the start reads |
+//! |---|---|
+//! | is equal | only the header |
+//! | has the same id, so blocks were removed | the table; the remaining blocks stay in the index file |
+//! | has another id, or is missing | the table; the blocks are [loaded](crate::recovery) into memory |
+//!
+//! A pack whose table shows anything but completed removals is loaded, too. So the manifest can be of any
+//! age, or belong to other packs.
+
+use std::io;
+use std::sync::Arc;
+
+use quorate_wal::Disk;
+
+use super::file::IndexFile;
+use super::manifest::{Manifest, SavedPack};
+use super::{Doubt, IndexStore, PackContent, PackEntry};
+use crate::blocks::{Blocks, lock};
+use crate::error::{BlockError, is_exhaustion};
+use crate::format::{ClosedHeader, Key, PackName, Slot};
+use crate::notice::Finding;
+use crate::pack::Pack;
+use crate::table::Table;
+
+impl PackContent {
+    fn of(table: &Table) -> Self {
+        let mut content = PackContent::default();
+        table.blocks.iter().for_each(|(key, location)| content.add(key, *location));
+        content
+    }
+}
+
+impl<D: Disk> Blocks<D> {
+    /// Lists the blocks of the packs that the saved index describes, and removes these packs from `names`.
+    /// The index must be empty.
+    pub(crate) fn restore_index(&self, names: &mut Vec<PackName>) {
+        let Some(store) = self.index_store.get() else { return };
+        if let Err(error) = self.restore_from(store, names) {
+            store.warn(format_args!("{error}; it is rebuilt from the packs"));
+        }
+    }
+
+    fn restore_from(&self, store: &IndexStore<D>, names: &mut Vec<PackName>) -> io::Result<()> {
+        let Some(mut manifest) = Manifest::read(&store.disk)? else { return Ok(()) };
+        let file = IndexFile::open(&store.disk, manifest.file)?;
+        lock(&store.files).saved = Some(manifest.file);
+        let saved_packs = manifest.packs.len();
+        let restore = |name: &PackName| self.restore_pack(*name, manifest.packs.remove(&name.number)?);
+        let restored = Vec::from_iter(names.iter().filter_map(restore));
+        let is_outdated = restored.iter().filter(|pack| pack.is_unverified).count() < saved_packs;
+        let mut index = self.index();
+        index.file = Some(Arc::new(file));
+        for pack in restored {
+            index.blocks += pack.content.live.len();
+            for (prefix, bytes) in &pack.content.bytes_by_prefix {
+                *index.bytes_by_prefix.entry(*prefix).or_default() += bytes;
+            }
+            index.packs.insert(pack.name.number, pack);
+        }
+        names.retain(|name| index.pack(name.number) != Some(*name));
+        drop(index);
+        // A pack whose header is unreadable now will change without its stamp, and one that comes from a
+        // backup will reach the saved stamp again. So the old manifest must go at once. A failure is retried
+        // later.
+        if is_outdated {
+            _ = self.save_manifest(store, &mut lock(&store.files));
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the pack must be loaded.
+    fn restore_pack(&self, name: PackName, saved: SavedPack) -> Option<PackEntry> {
+        let pack = Pack::open_read_only(&self.disk, name).ok()?;
+        let Slot::Header { durable: end, closed: true, stamp } = pack.read_slot(0).ok()?? else {
+            return None;
+        };
+        let is_unchanged = stamp.filter(|stamp| stamp.id == saved.stamp.id)? == saved.stamp && saved.is_exact;
+        let content =
+            if is_unchanged { saved.content } else { remaining_content(&pack, &saved.content)?.into() };
+        (!content.live.is_empty()).then(|| PackEntry {
+            name,
+            content,
+            header: Some(ClosedHeader { end, stamp }),
+            is_in_file: true,
+            is_unverified: is_unchanged,
+            ..PackEntry::default()
+        })
+    }
+
+    /// Returns true until [`verify_tables`](Self::verify_tables) has read all tables.
+    pub fn has_unverified_tables(&self) -> bool {
+        self.index().packs.values().any(|pack| pack.is_unverified)
+    }
+
+    /// Reads the tables of up to `packs` packs that the start has skipped. Puts the blocks whose slots are
+    /// damaged [in doubt](crate#nothing-is-freed-on-a-guess), and returns their number.
+    pub fn verify_tables(&self, packs: usize) -> usize {
+        let index = self.index();
+        let unverified = index.packs.values().filter(|pack| pack.is_unverified);
+        let names = Vec::from_iter(unverified.take(packs).map(|pack| pack.name));
+        drop(index);
+        names.into_iter().map(|name| self.verify_table(name)).sum()
+    }
+
+    fn verify_table(&self, name: PackName) -> usize {
+        let content = match Pack::open_read_only(&self.disk, name).and_then(|pack| Table::read(&pack)) {
+            Ok(table) => PackContent::of(&table),
+            Err(error) if is_exhaustion(&error) => return 0,
+            Err(_) => PackContent::default(),
+        };
+        // A block leaves the index before its slot changes, so a concurrent removal is not taken for damage.
+        let mut index = self.index();
+        index.change_pack(name.number, |pack| pack.is_unverified = false);
+        let slots = index.doubt_all_but(name.number, &content.live);
+        drop(index);
+        if slots > 0 {
+            self.note(name, Finding::Unknown { slots });
+        }
+        slots
+    }
+
+    /// Reads a block's slot, unless its pack's table has been read since the start. If the slot does not
+    /// describe the block, the block is [in doubt](crate#nothing-is-freed-on-a-guess) afterwards. Call this
+    /// before [`contains`](Self::contains) if another copy may be removed because of the answer.
+    pub fn verify_slot(&self, key: Key) -> Result<(), BlockError> {
+        let Some((name, location)) = self.find(&key)? else { return Ok(()) };
+        if !self.index().packs.get(&name.number).is_some_and(|pack| pack.is_unverified) {
+            return Ok(());
+        }
+        match Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read_slot(location.slot)) {
+            Ok(Some(Slot::Block { key: stored, .. })) if stored == key => {}
+            Err(error) if is_exhaustion(&error) => return Err(self.error(name, error)),
+            _ => _ = self.index().add_doubt(location, Doubt::Unread),
+        }
+        Ok(())
+    }
+}
+
+/// Reads a pack's table. Returns its blocks, if they differ from `saved` only by completed removals.
+fn remaining_content<D: Disk>(pack: &Pack<D>, saved: &PackContent) -> Option<PackContent> {
+    let table = Table::read(pack).ok()?;
+    let is_clean = table.is_closed && table.failure.is_none() && table.unknown == 0 && table.dead.is_empty();
+    let is_subset = table.blocks.iter().all(|(_, location)| saved.live.contains(location.slot));
+    (is_clean && is_subset).then(|| PackContent::of(&table))
+}
