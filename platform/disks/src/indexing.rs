@@ -95,7 +95,10 @@ impl IndexMaintenance {
         let path = folder.path.display();
         match (std::mem::replace(&mut self.is_failing, saved.is_err()), saved) {
             (false, Err(error)) => {
-                tracing::warn!("the index of the blocks in {path} grows in memory for now: {error}")
+                tracing::warn!(
+                    "the index of the blocks in {path} grows in memory for now: {error}. If its directory \
+                     was deleted, restart the member"
+                )
             }
             (true, Ok(())) => tracing::info!("the index of the blocks in {path} is saved again"),
             _ => {}

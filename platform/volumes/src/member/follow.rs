@@ -150,8 +150,10 @@ impl Volumes {
         blob: BlobId,
         blocks: u32,
     ) -> impl Iterator<Item = BlockId> {
-        let position =
-            self.host.directory().coded_volume(blob.volume).map(|it| it.position_of(self.host.member()));
+        let directory = self.host.directory();
+        // A volume of an earlier code can be removed in the middle of a round.
+        let blocks = if directory.erasure().removed.contains(&blob.volume) { 0 } else { blocks };
+        let position = directory.coded_volume(blob.volume).map(|it| it.position_of(self.host.member()));
         let piece = move |index| match position {
             Some(position) => Some(blob.block(owner, index).fragment(blob.volume, position?)),
             None => Some(blob.block(owner, index)),

@@ -146,6 +146,35 @@ fn a_block_is_not_lost_while_its_holders_rebuild_their_indexes() {
 }
 
 #[test]
+fn nothing_is_missing_in_a_volume_that_is_removed_during_a_comparison() {
+    let cluster = coded();
+    (0..8).for_each(|number| _ = cluster.put(1, &number.to_string(), &content()).expect("a put"));
+    // This keeps the emptied volumes in the directory.
+    cluster.machine(6, |machine| machine.has_unlisted = true);
+    set_code(&cluster, "off");
+    convert(&cluster);
+    cluster.pass(5_000);
+    // The comparison waits for this member in its first volume.
+    cluster.machine(5, |machine| machine.hangs = true);
+    cluster.machine(2, |machine| machine.log.clear());
+    cluster.run(cluster.files(2).serve(Request::Repair)).expect("a report");
+    cluster.pass(300);
+    let directory = cluster.directory();
+    let volumes = directory
+        .erasure()
+        .volumes
+        .keys()
+        .filter_map(|id| Some(directory.volume(*id)?.last_move()))
+        .collect();
+    change(&cluster, ErasureChange::Remove { generation: directory.erasure().generation, volumes });
+    assert!(!directory.erasure().volumes.is_empty() && cluster.directory().erasure().volumes.is_empty());
+    cluster.machine(5, |machine| machine.hangs = false);
+    cluster.pass(5_000);
+    let log = cluster.machine(2, |machine| machine.log.clone());
+    assert!(!log.contains("missing"), "{log}");
+}
+
+#[test]
 fn a_read_takes_only_the_fragments_that_it_needs() {
     let cluster = coded();
     let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");
