@@ -64,8 +64,12 @@ struct Pacer {
 }
 
 impl Pacer {
+    fn allowance(&self) -> u64 {
+        (self.limit / 4).max(MIN_ALLOWANCE_BYTES)
+    }
+
     fn is_ahead(&self, unsaved_bytes: u64) -> bool {
-        let allowance = (self.limit / 4).max(MIN_ALLOWANCE_BYTES);
+        let allowance = self.allowance();
         let allowed = allowance / 4 + (allowance as f64 * (1.0 - self.remaining)) as u64;
         unsaved_bytes > (self.frozen_bytes + allowed).min(allowance)
     }
@@ -125,6 +129,12 @@ impl Unsaved {
         self.is_behind.load(Ordering::Relaxed)
     }
 
+    /// Returns true if a checkpoint must not be put off, because writers would soon be paced.
+    pub fn is_nearly_paced(&self) -> bool {
+        let state = self.state.lock();
+        state.charge.bytes() as u64 >= state.pacer.allowance() / 5 * 4
+    }
+
     /// Returns true if a write of this size may be proposed now. Nothing signals when the answer changes.
     ///
     /// The clients of other members can keep a group at its limit, so small writes go on until it has twice
@@ -161,6 +171,20 @@ mod tests {
             unsaved
         });
         assert_eq!(groups.each_ref().map(Unsaved::is_behind), [false, true, false]);
+    }
+
+    #[test]
+    fn a_checkpoint_is_asked_for_before_any_write_is_paced() {
+        for member_mebibytes in [1, 8, 30, 64, 1024] {
+            let unsaved = Unsaved::new(&Account::root(member_mebibytes << 20));
+            let mut bytes = 0;
+            while !unsaved.is_nearly_paced() {
+                bytes += 256 << 10;
+                unsaved.set(bytes);
+                assert!((0..2).all(|_| unsaved.admit(1 << 20, 0)), "{bytes} of {member_mebibytes} MiB");
+            }
+            assert!(bytes >= 4 << 20);
+        }
     }
 
     #[test]

@@ -160,7 +160,7 @@ impl Checkpointer {
         let is_compacting = machine.read(|store| store.meta().finished_compaction < store.compact_revision());
         let has_more = is_compacting && !is_delayed && continue_compaction(replica, machine);
         let has_paged = page_if_large(replica, machine);
-        let (progress, bytes) = machine.read(|store| (Progress::of(store), weighted_bytes(store.storage())));
+        let (progress, bytes) = machine.read(|store| (Progress::of(store), weighted_bytes(replica, store)));
         let has_changed = std::mem::replace(&mut self.seen, progress) != progress;
         let has_compacted = progress.compacted != self.saved.compacted;
         let remaining = schedule.max_age.saturating_sub(self.saved_at.elapsed());
@@ -187,8 +187,11 @@ impl Checkpointer {
 
 /// Returns the size of the pending changes, in which pages of the index count a quarter. Each write with a
 /// random key changes a whole page, and a larger checkpoint shares more of the file's inner pages among them.
-fn weighted_bytes(store: &Store) -> u64 {
-    store.pending_bytes() - store.pending_page_bytes() / 4 * 3
+/// They count fully if the member lacks the memory for that.
+fn weighted_bytes(replica: &Replica, state: &State<Store>) -> u64 {
+    let store = state.storage();
+    let discount = if replica.unsaved.is_nearly_paced() { 0 } else { store.pending_page_bytes() / 4 * 3 };
+    store.pending_bytes() - discount
 }
 
 /// Runs several steps of a compaction, and releases the state's lock between them. Returns true if the
@@ -202,7 +205,7 @@ fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool
             has_more = replica.contain(|| store.compact_step(COMPACT_STEP)) == Ok(true);
             !store.is_index_paged() || {
                 replica.count_memory(store);
-                weighted_bytes(store.storage()) < max_pending_bytes
+                weighted_bytes(replica, store) < max_pending_bytes
             }
         });
         if !has_more || !has_room {
