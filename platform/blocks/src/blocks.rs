@@ -137,7 +137,7 @@ impl<D: Disk> Blocks<D> {
     }
 
     /// Returns true if the block is durable and not [in doubt](crate#nothing-is-freed-on-a-guess). Returns
-    /// false while its page of the index is damaged. Never waits for the disk.
+    /// false while its page of the index is damaged. May read that page, but never a pack.
     pub fn contains(&self, key: Key) -> bool {
         self.try_contains(key).unwrap_or(false)
     }
@@ -165,8 +165,8 @@ impl<D: Disk> Blocks<D> {
     }
 
     /// Returns up to `limit` keys, starting at `from`, in ascending order. This includes blocks that are in
-    /// doubt, for example after a failed read, but not those of a damaged page of the index. Never waits for
-    /// the disk.
+    /// doubt, for example after a failed read, but not those of a damaged page of the index. May read pages,
+    /// but never a pack.
     pub fn keys(&self, from: Key, limit: usize) -> Vec<Key> {
         self.scan(from, limit).0
     }

@@ -89,8 +89,8 @@ struct PackEntry {
     has_vanished: bool,
     /// Without this, entries of the index file with the pack's number are outdated, and are ignored.
     is_in_file: bool,
-    /// True if `content` comes from the manifest, and has not been compared with the pack's table yet.
-    is_unverified: bool,
+    /// The content in the manifest, until it has been compared with the pack's table.
+    unverified: Option<Arc<PackContent>>,
     /// True if no manifest can have the pack's current stamp.
     is_stamp_unsaved: bool,
     /// The number of blocks that have left the index, but perhaps not the pack's table.

@@ -28,7 +28,7 @@
 //!
 //! The index of keys is built from the tables. With [`Blocks::set_index_disk`], most of it is in a file, and
 //! a start reads only the header of a pack whose stamp shows that it has not changed. The caller then
-//! regularly runs [`Blocks::repair_index`], [`Blocks::verify_tables`], [`Blocks::checkpoint_index`] and
+//! regularly runs [`Blocks::repair_index`], [`Blocks::verify_next_table`], [`Blocks::checkpoint_index`] and
 //! [`Blocks::save_index_manifest`].
 //!
 //! # Invariants

@@ -52,9 +52,10 @@ impl<D: Disk> Blocks<D> {
             self.restore_index(&mut names);
         }
         let mut can_checkpoint = !is_retry;
+        let mut can_repair = true;
         // Load the newest pack first: if a block has two copies, the newer one has replaced the older.
         for name in names.into_iter().rev() {
-            match self.load_pack(name) {
+            match self.load_pack(name, &mut can_repair) {
                 Ok(blocks) if is_retry => self.note(name, Finding::Loaded { blocks }),
                 // A failure is reported when `checkpoint_index` meets it again.
                 Ok(_) => {
@@ -77,13 +78,16 @@ impl<D: Disk> Blocks<D> {
         Ok(left_out.len())
     }
 
-    /// Loads a pack file, and returns its number of blocks. If it fails, nothing has changed.
-    fn load_pack(&self, name: PackName) -> io::Result<usize> {
+    /// Loads a pack file, and returns its number of blocks. If it fails, nothing has changed. A failed repair
+    /// of the index clears `can_repair`, since each attempt reads the whole index.
+    fn load_pack(&self, name: PackName, can_repair: &mut bool) -> io::Result<usize> {
         let pack = Pack::open_read_only(&self.disk, name)?;
         let mut table = Table::read(&pack)?;
         // Blocks are listed only where the index can tell whether it has another copy.
-        if table.blocks.iter().any(|(key, _)| self.find(key).is_err()) {
-            self.repair_index(false).map_err(io::Error::other)?;
+        if let Some(damage) = table.blocks.iter().find_map(|(key, _)| self.find(key).err()) {
+            let repaired = if *can_repair { self.repair_index(false) } else { Err(damage) };
+            *can_repair = repaired.is_ok();
+            repaired.map_err(io::Error::other)?;
         }
         // A block can be removed as soon as it is in the index. The lock keeps such a removal from changing
         // the pack before loading has finished.

@@ -14,11 +14,12 @@ use crate::folders::Folders;
 /// The number of tables that one step verifies. A table has up to 2 MiB, and describes up to 1 GiB.
 const TABLES_PER_STEP: usize = 8;
 
-/// A failed checkpoint or repair is retried once in this many steps.
+/// A failed checkpoint, repair or verification is retried once in this many steps.
 const RETRY_STEPS: u64 = 60;
 
-/// After this many failed repairs in a folder that otherwise works, the unreadable blocks are given up.
-const MAX_FAILED_REPAIRS: u32 = 3;
+/// After this many failed repairs or verifications in a folder that otherwise works, the unreadable blocks
+/// are given up.
+const MAX_FAILURES: u32 = 3;
 
 /// The manifest has about 1 MB for each TiB of blocks, and is saved once in this many steps for each TiB.
 const SAVE_STEPS_PER_TIB: u64 = 60;
@@ -33,6 +34,7 @@ pub struct IndexMaintenance {
     number: usize,
     steps: u64,
     failed_repairs: u32,
+    failed_verifications: u32,
     is_failing: bool,
 }
 
@@ -43,6 +45,7 @@ impl IndexMaintenance {
             number,
             steps: 0,
             failed_repairs: 0,
+            failed_verifications: 0,
             is_failing: false,
         }
     }
@@ -58,10 +61,9 @@ impl IndexMaintenance {
         self.steps += 1;
         let is_retry_due = self.steps.is_multiple_of(RETRY_STEPS);
         let has_repaired = (self.failed_repairs == 0 || is_retry_due) && self.repair(folder);
-        let tables = (0..TABLES_PER_STEP)
-            .take_while(|_| !folder.has_failed() && folder.blocks.has_unverified_tables());
-        let doubts: usize = tables.map(|_| folder.watchdog.watch(|| folder.blocks.verify_tables(1))).sum();
-        if has_repaired || doubts > 0 {
+        let is_waiting = (1..MAX_FAILURES).contains(&self.failed_verifications) && !is_retry_due;
+        let has_doubts = !is_waiting && self.verify(folder);
+        if has_repaired || has_doubts {
             folders.note_change();
         }
         folder.log_notices();
@@ -72,7 +74,7 @@ impl IndexMaintenance {
 
     /// Returns true if pages were rebuilt.
     fn repair(&mut self, folder: &Folder) -> bool {
-        let may_give_up = self.failed_repairs >= MAX_FAILED_REPAIRS && !folder.has_failed();
+        let may_give_up = self.failed_repairs >= MAX_FAILURES && !folder.has_failed();
         match folder.blocks.repair_index(may_give_up) {
             Ok(pages) => {
                 self.failed_repairs = 0;
@@ -84,6 +86,28 @@ impl IndexMaintenance {
                 false
             }
         }
+    }
+
+    /// Returns true if blocks were put in doubt. Once it gives up on a table, it does so for all until one is
+    /// intact, so that a bad disk does not take minutes for each.
+    fn verify(&mut self, folder: &Folder) -> bool {
+        let mut has_doubts = false;
+        let is_due = || !folder.has_failed() && folder.blocks.has_unverified_tables();
+        for _ in (0..TABLES_PER_STEP).take_while(|_| is_due()) {
+            let may_give_up = self.failed_verifications >= MAX_FAILURES;
+            match folder.watchdog.watch(|| folder.blocks.verify_next_table(may_give_up)) {
+                Ok(0) => self.failed_verifications = 0,
+                Ok(_) => has_doubts = true,
+                Err(error) => {
+                    if self.failed_verifications == 0 {
+                        tracing::warn!("the table of a pack cannot be verified yet: {error}");
+                    }
+                    self.failed_verifications = self.failed_verifications.saturating_add(1);
+                    break;
+                }
+            }
+        }
+        has_doubts
     }
 
     fn save(&mut self, folder: &Folder) {

@@ -36,6 +36,8 @@ pub enum Error {
     Unconfirmed,
     /// A response has a variant that does not match its request.
     UnexpectedResponse,
+    /// A member cannot tell whether it has a block, until it has rebuilt a page of its index.
+    IndexDamaged,
 }
 
 impl fmt::Display for Error {
@@ -65,6 +67,7 @@ impl fmt::Display for Error {
                  with `quorate node drain` first, and see `quorate files status`"
             }
             Error::UnexpectedResponse => "a member's response does not match the request",
+            Error::IndexDamaged => "a member is rebuilding its index of blocks: try again in a few minutes",
         })
     }
 }
@@ -91,4 +94,5 @@ layout!(enum Error "error: unknown kind" {
     23 => NoThreads,
     25 => Unconfirmed,
     26 => UnexpectedResponse,
+    27 => IndexDamaged,
 });

@@ -133,7 +133,8 @@ pub trait Host: Send + Sync {
     /// Returns true if the block is durable here, and not in doubt after a failed read (see `read_block`).
     fn has_block(&self, block: BlockId) -> bool;
 
-    /// Like `has_block`, which returns false at a damaged page of the disk's index. This fails there.
+    /// Like `has_block`, which returns false at a damaged page of the disk's index. This fails there,
+    /// with [`Error::IndexDamaged`].
     fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
         Ok(self.has_block(block))
     }

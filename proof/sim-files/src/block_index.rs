@@ -37,7 +37,7 @@ impl World {
         let blocks = member.open();
         let rebuilt_pages = blocks.repair_index(may_give_up).unwrap_or(0);
         let is_still_damaged = blocks.is_index_damaged();
-        let doubts = blocks.verify_tables(1);
+        let doubts = blocks.verify_next_table(may_give_up).unwrap_or(0);
         _ = blocks.checkpoint_index();
         if is_save_due {
             _ = blocks.save_index_manifest();

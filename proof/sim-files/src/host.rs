@@ -405,7 +405,7 @@ impl Host for Process {
 
     fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
         let is_stored = self.sim.world().member(self.id).open().try_contains(block.to_key());
-        Ok(is_stored.map_err(|_| Error::Unavailable)? || lock(&self.unsynced).contains(&block))
+        Ok(is_stored.map_err(|_| Error::IndexDamaged)? || lock(&self.unsynced).contains(&block))
     }
 
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
@@ -415,12 +415,12 @@ impl Host for Process {
 
     fn try_blocks(&self, from: BlockId, limit: usize) -> Result<Vec<BlockId>, Error> {
         let keys = self.sim.world().member(self.id).open().try_keys(from.to_key(), limit);
-        Ok(keys.map_err(|_| Error::Unavailable)?.into_iter().map(BlockId::from_key).collect())
+        Ok(keys.map_err(|_| Error::IndexDamaged)?.into_iter().map(BlockId::from_key).collect())
     }
 
     fn verify_listed<'a>(&'a self, blocks: &'a [BlockId]) -> Task<'a, Result<(), Error>> {
         let verify = |block: &BlockId| self.sim.world().member(self.id).open().verify_slot(block.to_key());
-        Box::pin(async move { blocks.iter().try_for_each(verify).map_err(|_| Error::Unavailable) })
+        Box::pin(async move { blocks.iter().try_for_each(verify).map_err(|_| Error::IndexDamaged) })
     }
 
     fn is_index_damaged(&self) -> bool {

@@ -72,7 +72,9 @@ impl<D: Disk> IndexStore<D> {
             min_blocks: options.min_blocks.max(1),
             page_entries: options.page_entries.clamp(1, MAX_PAGE_ENTRIES),
         };
-        let files = Mutex::new(Files { last_id: nonce, saved: None });
+        // Ids count up from here. Callers' nonces may be consecutive, and their stores must not share stamps.
+        let last_id = nonce.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let files = Mutex::new(Files { last_id, saved: None });
         IndexStore { disk, options, has_room, files, warnings: Mutex::default() }
     }
 

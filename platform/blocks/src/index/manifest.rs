@@ -78,6 +78,11 @@ impl Manifest {
         disk.rename(TEMPORARY_FILE, FILE)?;
         disk.sync_dir()
     }
+
+    pub fn remove(disk: &impl Disk) -> io::Result<()> {
+        disk.remove(FILE)?;
+        disk.sync_dir()
+    }
 }
 
 #[cfg(test)]

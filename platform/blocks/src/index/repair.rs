@@ -15,7 +15,6 @@ use super::slots::SlotSet;
 use crate::blocks::Blocks;
 use crate::error::{BlockError, is_exhaustion};
 use crate::notice::Finding;
-use crate::pack::Pack;
 use crate::table::Table;
 
 impl<D: Disk> Blocks<D> {
@@ -81,9 +80,7 @@ impl<D: Disk> Blocks<D> {
         may_give_up: bool,
     ) -> Result<Vec<Entry>, BlockError> {
         let Some(name) = self.index().pack(number) else { return Ok(Vec::new()) };
-        let table = Pack::open_read_only(&self.disk, name).and_then(|pack| Table::read(&pack));
-        let (mut entries, failure) =
-            table.map_or_else(|error| (Vec::new(), Some(error)), |table| (table.blocks, table.failure));
+        let Table { blocks: mut entries, failure, .. } = self.read_table(name);
         entries.retain(|(_, location)| slots.contains(location.slot));
         entries.iter().for_each(|(_, location)| slots.remove(location.slot));
         let mut index = self.index();

@@ -37,19 +37,30 @@ impl<D: Disk> Blocks<D> {
     /// The index must be empty.
     pub(crate) fn restore_index(&self, names: &mut Vec<PackName>) {
         let Some(store) = self.index_store.get() else { return };
-        if let Err(error) = self.restore_from(store, names) {
+        let is_outdated = self.restore_from(store, names).unwrap_or_else(|error| {
             store.warn(format_args!("{error}; it is rebuilt from the packs"));
+            false
+        });
+        // A pack whose header is unreadable now will change without its stamp, and one that comes from a
+        // backup will reach the saved stamp again. So the old manifest must go at once, also if there is no
+        // room for a new one.
+        if is_outdated
+            && self.save_manifest(store, &mut lock(&store.files)).is_err()
+            && let Err(error) = Manifest::remove(&store.disk)
+        {
+            store.warn(format_args!("its outdated manifest cannot be removed: {error}"));
         }
     }
 
-    fn restore_from(&self, store: &IndexStore<D>, names: &mut Vec<PackName>) -> io::Result<()> {
-        let Some(mut manifest) = Manifest::read(&store.disk)? else { return Ok(()) };
+    /// Returns true if the manifest describes a pack that has changed since.
+    fn restore_from(&self, store: &IndexStore<D>, names: &mut Vec<PackName>) -> io::Result<bool> {
+        let Some(mut manifest) = Manifest::read(&store.disk)? else { return Ok(false) };
         let file = IndexFile::open(&store.disk, manifest.file)?;
         lock(&store.files).saved = Some(manifest.file);
         let saved_packs = manifest.packs.len();
         let restore = |name: &PackName| self.restore_pack(*name, manifest.packs.remove(&name.number)?);
         let restored = Vec::from_iter(names.iter().filter_map(restore));
-        let is_outdated = restored.iter().filter(|pack| pack.is_unverified).count() < saved_packs;
+        let is_outdated = restored.iter().filter(|pack| pack.unverified.is_some()).count() < saved_packs;
         let mut index = self.index();
         index.file = Some(Arc::new(file));
         for pack in restored {
@@ -60,14 +71,7 @@ impl<D: Disk> Blocks<D> {
             index.packs.insert(pack.name.number, pack);
         }
         names.retain(|name| index.pack(name.number) != Some(*name));
-        drop(index);
-        // A pack whose header is unreadable now will change without its stamp, and one that comes from a
-        // backup will reach the saved stamp again. So the old manifest must go at once. A failure is retried
-        // later.
-        if is_outdated {
-            _ = self.save_manifest(store, &mut lock(&store.files));
-        }
-        Ok(())
+        Ok(is_outdated)
     }
 
     /// Returns `None` if the pack must be loaded.
@@ -77,6 +81,7 @@ impl<D: Disk> Blocks<D> {
             return None;
         };
         let is_unchanged = stamp.filter(|stamp| stamp.id == saved.stamp.id)? == saved.stamp && saved.is_exact;
+        let unverified = is_unchanged.then(|| Arc::clone(&saved.content));
         let content =
             if is_unchanged { saved.content } else { remaining_content(&pack, &saved.content)?.into() };
         (!content.live.is_empty()).then(|| PackEntry {
@@ -84,41 +89,50 @@ impl<D: Disk> Blocks<D> {
             content,
             header: Some(ClosedHeader { end, stamp }),
             is_in_file: true,
-            is_unverified: is_unchanged,
+            unverified,
             ..PackEntry::default()
         })
     }
 
-    /// Returns true until [`verify_tables`](Self::verify_tables) has read all tables.
+    /// Returns true until [`verify_next_table`](Self::verify_next_table) has read all tables.
     pub fn has_unverified_tables(&self) -> bool {
-        self.index().packs.values().any(|pack| pack.is_unverified)
+        self.index().packs.values().any(|pack| pack.unverified.is_some())
     }
 
-    /// Reads the tables of up to `packs` packs that the start has skipped. Puts the blocks whose slots are
+    /// Reads the table of a pack that the start has skipped, if one is left. Puts the blocks whose slots are
     /// damaged [in doubt](crate#nothing-is-freed-on-a-guess), and returns their number.
-    pub fn verify_tables(&self, packs: usize) -> usize {
-        let index = self.index();
-        let unverified = index.packs.values().filter(|pack| pack.is_unverified);
-        let names = Vec::from_iter(unverified.take(packs).map(|pack| pack.name));
+    ///
+    /// Fails if a read fails, and the next call then tries the same table. With `may_give_up`, the slots that
+    /// cannot be read count as damaged.
+    pub fn verify_next_table(&self, may_give_up: bool) -> Result<usize, BlockError> {
+        let next = self.index().packs.values().find_map(|pack| Some((pack.name, pack.unverified.clone()?)));
+        let Some((name, saved)) = next else { return Ok(0) };
+        let mut table = self.read_table(name);
+        if let Some(error) = table.failure.take_if(|error| !may_give_up || is_exhaustion(error)) {
+            return Err(self.error(name, error));
+        }
+        let found = PackContent::of(&table).live;
+        // A copy of a pack from before a removal can have the saved stamp. The next start loads its table.
+        let unlisted = found.iter().filter(|slot| !saved.live.contains(*slot)).count();
+        let mut index = self.index();
+        index.change_pack(name.number, |pack| pack.unverified = None);
+        if unlisted > 0 {
+            index.pin_pack(name.number);
+            index.is_manifest_outdated = true;
+        }
+        // A block leaves the index before its slot changes, so a concurrent removal is not taken for damage.
+        let doubts = index.doubt_all_but(name.number, &found);
         drop(index);
-        names.into_iter().map(|name| self.verify_table(name)).sum()
+        if doubts + unlisted > 0 {
+            self.note(name, Finding::Unknown { slots: doubts + unlisted });
+        }
+        Ok(doubts)
     }
 
-    fn verify_table(&self, name: PackName) -> usize {
-        let content = match Pack::open_read_only(&self.disk, name).and_then(|pack| Table::read(&pack)) {
-            Ok(table) => PackContent::of(&table),
-            Err(error) if is_exhaustion(&error) => return 0,
-            Err(_) => PackContent::default(),
-        };
-        // A block leaves the index before its slot changes, so a concurrent removal is not taken for damage.
-        let mut index = self.index();
-        index.change_pack(name.number, |pack| pack.is_unverified = false);
-        let slots = index.doubt_all_but(name.number, &content.live);
-        drop(index);
-        if slots > 0 {
-            self.note(name, Finding::Unknown { slots });
-        }
-        slots
+    /// Returns what can be read of a pack's table. An error is in [`Table::failure`].
+    pub(super) fn read_table(&self, name: PackName) -> Table {
+        let table = Pack::open_read_only(&self.disk, name).and_then(|pack| Table::read(&pack));
+        table.unwrap_or_else(|error| Table { failure: Some(error), ..Table::default() })
     }
 
     /// Reads a block's slot, unless its pack's table has been read since the start. If the slot does not
@@ -126,7 +140,7 @@ impl<D: Disk> Blocks<D> {
     /// before [`contains`](Self::contains) if another copy may be removed because of the answer.
     pub fn verify_slot(&self, key: Key) -> Result<(), BlockError> {
         let Some((name, location)) = self.find(&key)? else { return Ok(()) };
-        if !self.index().packs.get(&name.number).is_some_and(|pack| pack.is_unverified) {
+        if self.index().packs.get(&name.number).is_none_or(|pack| pack.unverified.is_none()) {
             return Ok(());
         }
         match Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read_slot(location.slot)) {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_blocks::{BlockError, Blocks, Disk, Key, MemoryDisk, PageCache};
 use quorate_wal::{DiskFile, Injection, Operation};
 
-use crate::{data, key, open, open_indexed};
+use crate::{data, key, open, open_indexed, open_with_nonce};
 
 /// Four closed packs.
 const BLOCKS: u8 = 20;
@@ -55,6 +55,11 @@ fn assert_has(blocks: &Blocks<MemoryDisk>, numbers: impl IntoIterator<Item = u8>
         assert_eq!(blocks.read(key, 0, 100).unwrap().unwrap(), data(key[0], 100));
     }
     assert!(!blocks.has_unlisted());
+}
+
+/// Returns the number of blocks that are put in doubt.
+fn verify_all(blocks: &Blocks<MemoryDisk>) -> usize {
+    (0..4).map(|_| blocks.verify_next_table(false).unwrap()).sum()
 }
 
 fn count_reads(disk: &MemoryDisk) -> impl Fn() -> u64 + use<> {
@@ -117,6 +122,52 @@ fn an_outdated_or_foreign_index_is_not_believed() {
     assert_has(&blocks, 100..100 + BLOCKS);
     blocks.checkpoint_index().unwrap();
     assert_has(&blocks, 100..100 + BLOCKS);
+}
+
+#[test]
+fn an_outdated_manifest_goes_even_without_room_for_a_new_one() {
+    let disks = Disks::saved(0);
+    let backup = disks.packs.duplicate();
+    let blocks = disks.open();
+    blocks.remove(&[key(0)]).unwrap();
+    blocks.save_index_manifest().unwrap();
+    disks.index.set_capacity(disks.index.used_bytes());
+    // This block is in the same pack, which so reaches the saved stamp again.
+    open_indexed(&backup, &disks.index).remove(&[key(1)]).unwrap();
+    assert_has(&open_indexed(&backup, &disks.index), (0..BLOCKS).filter(|number| *number != 1));
+}
+
+#[test]
+fn a_pack_that_has_more_blocks_than_its_stamp_says_is_kept_and_loaded_again() {
+    let disks = Disks::saved(0);
+    let blocks = disks.open();
+    blocks.remove(&[key(0)]).unwrap();
+    let backup = disks.packs.duplicate();
+    blocks.remove(&[key(1)]).unwrap();
+    blocks.save_index_manifest().unwrap();
+
+    let blocks = open_indexed(&backup, &disks.index);
+    assert_eq!(verify_all(&blocks), 0);
+    assert!(blocks.has_unlisted());
+    blocks.save_index_manifest().unwrap();
+    assert_has(&open_indexed(&backup, &disks.index), 1..BLOCKS);
+}
+
+#[test]
+fn stores_with_consecutive_nonces_share_no_stamp() {
+    let first = Disks { packs: MemoryDisk::new(), index: MemoryDisk::new() };
+    let second = Disks { packs: MemoryDisk::new(), index: MemoryDisk::new() };
+    // The second pack of each store gets its stamp from the second and the first checkpoint.
+    for (disks, nonce, numbers, checkpoints) in [(&first, 7, 0..11, [5, 10]), (&second, 8, 20..31, [30; 2])] {
+        let blocks = open_with_nonce(&disks.packs, &disks.index, nonce);
+        for number in numbers {
+            write(&blocks, number);
+            if checkpoints.contains(&number) {
+                blocks.checkpoint_index().unwrap();
+            }
+        }
+    }
+    assert_has(&open_indexed(&second.packs, &first.index), 20..31);
 }
 
 #[test]
@@ -249,10 +300,41 @@ fn a_damaged_slot_is_found_before_a_confirmation_or_soon_after_the_start() {
     assert!(!blocks.contains(key(0)) && blocks.doubts() == 1);
 
     let blocks = disks.open();
-    assert_eq!(blocks.verify_tables(4), 1);
+    assert_eq!(verify_all(&blocks), 1);
     assert!(!blocks.contains(key(0)) && !blocks.has_unverified_tables());
     write(&blocks, 0);
     assert_has(&disks.open(), 0..BLOCKS);
+}
+
+#[test]
+fn a_passing_error_during_the_verification_puts_no_block_in_doubt() {
+    let disks = Disks::saved(0);
+    let blocks = disks.open();
+    disks.packs.set_hook(|_, _, _| Injection::IoError);
+    blocks.verify_next_table(false).unwrap_err();
+    assert_eq!(blocks.doubts(), 0);
+    assert_eq!(blocks.verify_next_table(true).unwrap(), 5);
+    disks.packs.clear_hook();
+    assert_eq!((verify_all(&blocks), blocks.has_unverified_tables()), (0, false));
+}
+
+#[test]
+fn a_start_tries_only_once_to_rebuild_a_page() {
+    let disks = Disks::saved(0);
+    let blocks = disks.open();
+    // The keys of three new packs belong in the last page.
+    (BLOCKS..BLOCKS + 15).for_each(|number| write(&blocks, number));
+    let (pack, _) = blocks.locate(key(BLOCKS - 1)).unwrap();
+    disks.index.flip(&disks.pages(), 6 * PAGE_BYTES, 0);
+    let opens = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&opens);
+    disks.packs.set_hook(move |operation, file, _| {
+        let fails =
+            operation == Operation::Open && file == pack && counter.fetch_add(1, Ordering::Relaxed) > 0;
+        if fails { Injection::IoError } else { Injection::Pass }
+    });
+    assert!(disks.open().has_unlisted());
+    assert_eq!(opens.load(Ordering::Relaxed), 2);
 }
 
 #[test]

@@ -21,8 +21,11 @@ fn open(disk: &MemoryDisk) -> Blocks<MemoryDisk> {
 /// Opens a store whose index has three entries in a page.
 fn open_indexed(disk: &MemoryDisk, index: &MemoryDisk) -> Blocks<MemoryDisk> {
     static STARTS: AtomicU64 = AtomicU64::new(0);
+    open_with_nonce(disk, index, STARTS.fetch_add(1, Ordering::Relaxed) << 32)
+}
+
+fn open_with_nonce(disk: &MemoryDisk, index: &MemoryDisk, nonce: u64) -> Blocks<MemoryDisk> {
     let blocks = Blocks::unloaded(disk.clone(), CLUSTER, OPTIONS);
-    let nonce = STARTS.fetch_add(1, Ordering::Relaxed) << 32;
     blocks.set_index_disk(index.clone(), IndexOptions { min_blocks: 1, page_entries: 3 }, nonce, |_| true);
     // The tests with faults may keep the disk from being listed.
     _ = blocks.load();

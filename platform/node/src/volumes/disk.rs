@@ -31,6 +31,11 @@ pub fn max_threads(config: &Config) -> usize {
     descriptors::for_disk(config.nodes_in_process).min(threads::for_disk(config.nodes_in_process))
 }
 
+/// Converts the failure of a lookup in the index of blocks.
+pub fn lookup_error(error: BlockError) -> Error {
+    if matches!(error, BlockError::Damaged { .. }) { Error::IndexDamaged } else { Error::Unavailable }
+}
+
 pub struct Disk {
     pub folders: Arc<Folders>,
     runtime: Handle,
@@ -119,7 +124,7 @@ impl Disk {
             let keys = Arc::clone(&keys);
             let verified =
                 self.run_read(Some(number), move |folders| folders.verify_slots(number, &keys)).await?;
-            verified.map_err(|_| Error::Unavailable)?;
+            verified.map_err(lookup_error)?;
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use quorate_volumes::{
 };
 use tokio::runtime::Handle;
 
-use super::disk::Disk;
+use super::disk::{Disk, lookup_error};
 use super::scrub_file;
 use crate::cluster::Cluster;
 use crate::node::Shortage;
@@ -190,7 +190,7 @@ impl Host for VolumeHost {
     }
 
     fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
-        self.disk.folders.try_contains(block.to_key()).map_err(|_| Error::Unavailable)
+        self.disk.folders.try_contains(block.to_key()).map_err(lookup_error)
     }
 
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
@@ -198,7 +198,7 @@ impl Host for VolumeHost {
     }
 
     fn try_blocks(&self, from: BlockId, limit: usize) -> Result<Vec<BlockId>, Error> {
-        let keys = self.disk.folders.try_keys(from.to_key(), limit).map_err(|_| Error::Unavailable)?;
+        let keys = self.disk.folders.try_keys(from.to_key(), limit).map_err(lookup_error)?;
         Ok(keys.into_iter().map(BlockId::from_key).collect())
     }
 

@@ -93,11 +93,20 @@ impl Volumes {
     /// Says why this member keeps an earlier code from being removed, if its disk is the cause.
     pub(super) fn obstacle_to_removal(&self) -> Option<String> {
         let directory = self.host.directory();
-        let is_held_up =
-            self.host.disk().has_unlisted && self.own_volumes().keys().any(|id| directory.is_retired(*id));
-        let why = "some of its packs cannot be read, and may have fragments of an earlier code; restart it, and \
-                   drain it if that does not help";
-        is_held_up.then(|| why.into())
+        if !self.own_volumes().keys().any(|id| directory.is_retired(*id)) {
+            return None;
+        }
+        let why = if self.host.disk_failures().is_some() {
+            "a disk of it has failed, and may have fragments of an earlier code; replace that disk, or \
+             restart the member without its folder"
+        } else if self.host.disk().has_unlisted && !self.host.is_index_damaged() {
+            // A damaged page of the index is rebuilt without help.
+            "some of its packs cannot be read, and may have fragments of an earlier code; restart it, and \
+             drain it if that does not help"
+        } else {
+            return None;
+        };
+        Some(why.into())
     }
 
     /// Returns those of these volumes of which this member certainly has no fragment, and misses none. A disk

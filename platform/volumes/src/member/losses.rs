@@ -32,14 +32,17 @@ impl Volumes {
         seen: &mut Experience,
     ) -> Result<Bytes, Error> {
         match self.read_anywhere(section, seen).await {
-            Err(_) if self.await_confirmation(section.block).await => self.read_anywhere(section, seen).await,
+            Err(_) if self.await_confirmation(section.block).await? => {
+                self.read_anywhere(section, seen).await
+            }
             result => result,
         }
     }
 
     /// Waits until the responsive holders can tell whether they have their pieces of a block. Returns true if
-    /// they have enough of one form.
-    async fn await_confirmation(&self, block: BlockId) -> bool {
+    /// they have enough of one form. Fails if they have not, and one of them still cannot tell.
+    async fn await_confirmation(&self, block: BlockId) -> Result<bool, Error> {
+        let mut otherwise = Ok(false);
         let deadline = self.now_ms() + INDEX_REPAIR_MS;
         let is_responsive = |member| self.is_up(member) && !self.is_suspected(member);
         for form in Form::all(&self.host.directory(), block.volume) {
@@ -47,7 +50,13 @@ impl Volumes {
             for (member, position) in Vec::from_iter(form.holders()) {
                 while is_responsive(member) {
                     match self.ask(member, Request::Lacks([form.piece(block, position)].into())).await {
-                        Err(Error::Unavailable) if self.now_ms() < deadline => self.host.sleep(POLL_MS).await,
+                        Err(Error::IndexDamaged) if self.now_ms() < deadline => {
+                            self.host.sleep(POLL_MS).await
+                        }
+                        Err(Error::IndexDamaged) => {
+                            otherwise = Err(Error::IndexDamaged);
+                            break;
+                        }
                         answer => {
                             confirmed += usize::from(answer == Ok(Response::Blocks(Vec::new())));
                             break;
@@ -56,15 +65,22 @@ impl Volumes {
                 }
             }
             if confirmed >= form.threshold() {
-                return true;
+                return Ok(true);
             }
         }
-        false
+        otherwise
     }
 
     /// Returns the ids of the unreadable `blobs`. A blob is unreadable if no running member can read one of
     /// its blocks.
-    pub async fn unreadable(&self, owner: u32, blobs: impl Iterator<Item = Blob>) -> BTreeSet<BlobId> {
+    ///
+    /// # Errors
+    /// Fails with [`Error::IndexDamaged`] rather than return a blob that may be intact.
+    pub async fn unreadable(
+        &self,
+        owner: u32,
+        blobs: impl Iterator<Item = Blob>,
+    ) -> Result<BTreeSet<BlobId>, Error> {
         let mut by_volume: BTreeMap<u32, Vec<Blob>> = BTreeMap::new();
         for blob in blobs {
             by_volume.entry(blob.id.volume).or_default().push(blob);
@@ -78,13 +94,13 @@ impl Volumes {
                     batch.push(blob.id.block(owner, index));
                     if batch.len() == BATCH_BLOCKS {
                         self.examine(volume, core::mem::take(&mut batch), &mut unreadable, is_refreshed)
-                            .await;
+                            .await?;
                     }
                 }
             }
-            self.examine(volume, batch, &mut unreadable, is_refreshed).await;
+            self.examine(volume, batch, &mut unreadable, is_refreshed).await?;
         }
-        unreadable
+        Ok(unreadable)
     }
 
     /// Checks `blocks`, all of one volume. For each block that no member can read, adds its blob to
@@ -95,7 +111,7 @@ impl Volumes {
         mut blocks: Vec<BlockId>,
         unreadable: &mut BTreeSet<BlobId>,
         is_refreshed: &mut bool,
-    ) {
+    ) -> Result<(), Error> {
         for member in self.volume(volume).unwrap_or_default().replicas {
             if !blocks.is_empty()
                 && let Ok(Response::Blocks(lacking)) = self.ask(member, Request::Lacks(blocks.clone())).await
@@ -107,12 +123,15 @@ impl Volumes {
             self.refresh_directory().await;
         }
         for block in self.without_stripe(blocks, None).await {
-            let seen = &mut Experience::default();
-            if !unreadable.contains(&block.blob())
-                && self.read_or_await_index(Section::whole(block), seen).await.is_err()
-            {
-                unreadable.insert(block.blob());
+            if unreadable.contains(&block.blob()) {
+                continue;
+            }
+            match self.read_or_await_index(Section::whole(block), &mut Experience::default()).await {
+                Ok(_) => {}
+                Err(Error::IndexDamaged) => return Err(Error::IndexDamaged),
+                Err(_) => _ = unreadable.insert(block.blob()),
             }
         }
+        Ok(())
     }
 }

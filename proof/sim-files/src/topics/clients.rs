@@ -312,7 +312,8 @@ impl Client {
                 | Error::OutcomeUnknown
                 | Error::Overloaded
                 | Error::Full
-                | Error::Unreadable),
+                | Error::Unreadable
+                | Error::IndexDamaged),
             ) => {
                 note!(world, "a request of client {} at member {member} fails: {error:?}", self.number);
                 world.count("topic requests failed");

@@ -67,7 +67,7 @@ pub fn status_of(error: Error) -> Status {
         | Error::ApplicationFull
         | Error::ShareExceeded(_)
         | Error::PartitionQuotaExceeded => Code::ResourceExhausted,
-        Error::Unavailable | Error::NotHere | Error::Unreadable => Code::Unavailable,
+        Error::Unavailable | Error::NotHere | Error::Unreadable | Error::IndexDamaged => Code::Unavailable,
         Error::Internal => Code::DataLoss,
         _ => Code::FailedPrecondition,
     };

@@ -145,7 +145,9 @@ impl Code {
             Error::UnreleasedInstance => Code::UNRELEASED_INSTANCE_ID,
             Error::PatternTooComplex => Code::INVALID_REGULAR_EXPRESSION,
             Error::FencedInstance => Code::FENCED_INSTANCE_ID,
-            Error::Full | Error::Unreadable | Error::Overloaded => Code::KAFKA_STORAGE_ERROR,
+            Error::Full | Error::Unreadable | Error::IndexDamaged | Error::Overloaded => {
+                Code::KAFKA_STORAGE_ERROR
+            }
             Error::NotHere | Error::Unavailable | Error::NotAllUpgraded => Code::NOT_LEADER_OR_FOLLOWER,
             Error::OutcomeUnknown => Code::REQUEST_TIMED_OUT,
             Error::StaleOffload | Error::SegmentTooLarge | Error::NoProducerId | Error::Internal => {

@@ -63,6 +63,8 @@ pub enum Error {
     Full,
     /// A segment's blocks could not be read from any replica.
     Unreadable,
+    /// See [`quorate_volumes::Error::IndexDamaged`].
+    IndexDamaged,
     Unavailable,
     Overloaded,
     /// The answer was lost: the change may have been made, or may still be.
@@ -96,6 +98,7 @@ impl From<quorate_volumes::Error> for Error {
         match error {
             Volumes::Full => Error::Full,
             Volumes::Unreadable | Volumes::Damaged => Error::Unreadable,
+            Volumes::IndexDamaged => Error::IndexDamaged,
             Volumes::Overloaded => Error::Overloaded,
             Volumes::OutcomeUnknown => Error::OutcomeUnknown,
             Volumes::NotAllUpgraded => Error::NotAllUpgraded,
@@ -186,6 +189,7 @@ impl fmt::Display for Error {
             Error::PatternTooComplex => "the regular expression is too complex for the names of the topics",
             Error::Full => "the disks are full: delete topics or objects, or add members",
             Error::Unreadable => "no member that answers has the records: see `quorate files status`",
+            Error::IndexDamaged => return quorate_volumes::Error::IndexDamaged.fmt(f),
             Error::Unavailable | Error::NotHere => "too few members answer: try again",
             Error::Overloaded => "too many requests are in progress: try again",
             Error::OutcomeUnknown => "no answer came in time; the change may have been made",
@@ -246,6 +250,7 @@ layout!(enum Error "error: unknown kind" {
     52 => UnreleasedInstance,
     53 => GroupNotConvertible,
     54 => PatternTooComplex,
+    55 => IndexDamaged,
     90 => TopicIsFollowed,
     91 => FollowingHasEnded,
 });

@@ -48,7 +48,7 @@ pub(super) fn status_of(error: Error) -> Status {
         Error::Full | Error::IndexFull | Error::Overloaded | Error::NoDescriptors | Error::NoThreads => {
             Code::ResourceExhausted
         }
-        Error::Unavailable | Error::NotHere | Error::Unreadable => Code::Unavailable,
+        Error::Unavailable | Error::NotHere | Error::Unreadable | Error::IndexDamaged => Code::Unavailable,
         Error::Damaged | Error::UnexpectedResponse => Code::DataLoss,
         _ => Code::FailedPrecondition,
     };

@@ -65,6 +65,8 @@ pub enum Error {
     ReservedName,
     /// The bucket's index has all the memory that it can get. Members send this from level 7 on.
     IndexFull,
+    /// See [`quorate_volumes::Error::IndexDamaged`].
+    IndexDamaged,
 }
 
 impl fmt::Display for Error {
@@ -121,6 +123,7 @@ impl fmt::Display for Error {
             | Error::OutcomeUnknown
             | Error::NotAllUpgraded
             | Error::Unconfirmed
+            | Error::IndexDamaged
             | Error::UnexpectedResponse => return quorate_volumes::Error::from(*self).fmt(f),
         })
     }
@@ -147,6 +150,7 @@ impl From<quorate_volumes::Error> for Error {
             quorate_volumes::Error::NotHere => Error::NotHere,
             quorate_volumes::Error::Damaged => Error::Damaged,
             quorate_volumes::Error::Unconfirmed => Error::Unconfirmed,
+            quorate_volumes::Error::IndexDamaged => Error::IndexDamaged,
             quorate_volumes::Error::UnexpectedResponse => Error::UnexpectedResponse,
         }
     }
@@ -173,6 +177,7 @@ impl From<Error> for quorate_volumes::Error {
             Error::NotHere => Self::NotHere,
             Error::Damaged => Self::Damaged,
             Error::Unconfirmed => Self::Unconfirmed,
+            Error::IndexDamaged => Self::IndexDamaged,
             Error::BucketNotEmpty
             | Error::NoSuchKey
             | Error::NoSuchVersion
@@ -220,6 +225,7 @@ layout!(enum Error "error: unknown kind" {
     23 => NoThreads,
     25 => Unconfirmed,
     26 => UnexpectedResponse,
+    27 => IndexDamaged,
     30 => Restoring,
     31 => HoldExpired,
     40 => Locked,

@@ -41,6 +41,7 @@ pub fn from_files(error: Error) -> S3Error {
         Error::Overloaded => Code::SlowDown,
         Error::UploadExpired
         | Error::Unreadable
+        | Error::IndexDamaged
         | Error::Unavailable
         | Error::OutcomeUnknown
         | Error::Restoring

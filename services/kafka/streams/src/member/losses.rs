@@ -17,7 +17,8 @@ impl Streams {
     /// running member can read, and the offset at which to continue, or `None` after the last segment.
     ///
     /// # Errors
-    /// Fails if the shard does not answer, or if the partition does not have this offset.
+    /// Fails if the shard does not answer, if the partition does not have this offset, or if a member cannot
+    /// tell yet whether it has a block.
     pub async fn lost_records(
         &self,
         number: u8,
@@ -33,7 +34,8 @@ impl Streams {
         }
         let read = Read { partition, offset, max_bytes: PAGE_BYTES, is_committed: false };
         let segments = shard.segments_of(read).await?;
-        let unreadable = self.volumes.unreadable(shard.id, segments.iter().map(|segment| segment.blob)).await;
+        let unreadable =
+            self.volumes.unreadable(shard.id, segments.iter().map(|segment| segment.blob)).await?;
         if !unreadable.is_empty() {
             // Retention may have removed the segments meanwhile. This read then fails, so they are not
             // reported as lost.

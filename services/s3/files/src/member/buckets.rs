@@ -418,20 +418,19 @@ impl Bucket {
         });
         let mut may_be_starting = false;
         for member in replicas {
-            // A replica that has not started yet will probably answer sooner than a member that seems to
-            // hang.
-            let has_time = store.volumes.now_ms() + TIMEOUT_MS / 2 < deadline;
-            if may_be_starting && has_time && store.volumes.is_suspected(member) {
-                break;
-            }
             // The replicas tried so far may have refused because the bucket has been moved or deleted. So
             // refresh the directory before waiting for a member that seems to hang.
             if member != own
                 && store.volumes.is_suspected(member)
-                && within(store.host().confirm_directory(), store.host().sleep(CONFIRM_MS)).await.is_some()
-                && self.entry().as_ref() != Some(&entry)
+                && let Some(refreshed) =
+                    within(store.host().confirm_directory(), store.host().sleep(CONFIRM_MS)).await
             {
-                break;
+                // A replica that has not started yet will probably answer sooner than this member. But a
+                // retry needs the directory.
+                let may_retry = refreshed.is_ok() && store.volumes.now_ms() + TIMEOUT_MS / 2 < deadline;
+                if may_be_starting && may_retry || self.entry().as_ref() != Some(&entry) {
+                    break;
+                }
             }
             let result = match member == own {
                 true => store.serve(request(self.id)).await,

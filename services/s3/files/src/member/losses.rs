@@ -28,7 +28,7 @@ impl Bucket {
     /// from that member's replica. They may then be stale, but the bucket needs no majority.
     ///
     /// # Errors
-    /// Fails if the records cannot be read.
+    /// Fails if the records cannot be read, or if a member cannot tell yet whether it has a block.
     pub async fn losses(&mut self, from: Bytes, replica: Option<u64>) -> Result<Losses, Error> {
         let query = Query::WithBlobs { from, may_be_stale: replica.is_some() };
         let request = |query| Request::Query { bucket: self.id, query };
@@ -48,7 +48,7 @@ impl Bucket {
                 objects.push((key, object));
             }
         }
-        let unreadable = self.store.volumes.unreadable(self.id, blobs.into_iter()).await;
+        let unreadable = self.store.volumes.unreadable(self.id, blobs.into_iter()).await?;
         let is_lost = |object: &Object| object.content.blobs().iter().any(|it| unreadable.contains(&it.id));
         let lost = objects.into_iter().filter(|(_, object)| is_lost(object));
         Ok(Losses { versions: lost.map(|(key, object)| (key, object.summary)).collect(), next })

@@ -261,7 +261,7 @@ fn the_messages_of_the_volumes_have_the_same_bytes() {
     let responses = tags_of_volumes::<quorate_volumes::Response, Response>(recorded("responses"));
     assert_eq!(responses, [1, 4, 5, 6, 7, 8, 11].into());
     let errors = tags_of_volumes::<quorate_volumes::Error, Error>((0..=255).map(|tag| vec![tag].into()));
-    assert_eq!(errors, [1, 2, 4, 25, 26].into_iter().chain(12..=23).collect());
+    assert_eq!(errors, [1, 2, 4, 25, 26, 27].into_iter().chain(12..=23).collect());
 }
 
 #[test]

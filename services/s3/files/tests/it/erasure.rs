@@ -121,27 +121,36 @@ fn the_moment_before_a_code_has_its_volumes_is_not_reported_as_an_obstacle() {
 }
 
 #[test]
-fn a_member_says_that_its_unreadable_packs_keep_an_earlier_code() {
+fn a_member_says_why_its_disk_keeps_an_earlier_code() {
     let cluster = coded();
     let obstacles = || Vec::from_iter(reports(&cluster).into_iter().filter_map(|report| report.obstacle));
     cluster.machine(6, |machine| machine.has_unlisted = true);
     assert_eq!(obstacles(), [""; 0]);
     set_code(&cluster, "off");
     convert(&cluster);
-    assert!(matches!(&obstacles()[..], [why] if why.contains("an earlier code")), "{:?}", obstacles());
+    assert!(matches!(&obstacles()[..], [why] if why.contains("its packs")), "{:?}", obstacles());
+    cluster.machine(6, |machine| machine.failing_lookups = u32::MAX);
+    assert_eq!(obstacles(), [""; 0]);
+    cluster.machine(6, |machine| machine.disk_failure = Some("it is read-only".into()));
+    assert!(matches!(&obstacles()[..], [why] if why.contains("replace that disk")), "{:?}", obstacles());
 }
 
 #[test]
 fn a_block_is_not_lost_while_its_holders_rebuild_their_indexes() {
     for cluster in [start(), coded()] {
-        let damage = || (1..=MEMBERS).for_each(|member| cluster.machine(member, |it| it.failing_lookups = 4));
+        let damage =
+            |lookups| (1..=MEMBERS).for_each(|id| cluster.machine(id, |it| it.failing_lookups = lookups));
         let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");
         let object = cluster.run(bucket.object("k", None)).expect("an object");
-        let blobs = object.content.blobs().iter().copied();
-        damage();
-        assert_eq!(cluster.run(cluster.files(1).volumes().unreadable(bucket.id(), blobs)), [].into());
-        damage();
+        let blobs = || object.content.blobs().iter().copied();
+        let unreadable = || cluster.run(cluster.files(1).volumes().unreadable(bucket.id(), blobs()));
+        damage(4);
+        assert_eq!(unreadable(), Ok([].into()));
+        damage(4);
         assert_eq!(cluster.get(2, "k"), Ok(content()));
+        damage(u32::MAX);
+        assert_eq!(unreadable().map_err(Error::from), Err(Error::IndexDamaged));
+        assert_eq!(cluster.get(2, "k"), Err(Error::IndexDamaged));
     }
 }
 

@@ -186,3 +186,16 @@ fn a_deleted_bucket_is_not_sought_at_a_member_that_hangs() {
     assert_eq!(cluster.run(bucket.change(put)), Err(Error::NoSuchBucket));
     assert!(cluster.world().now_ms - begun < 500);
 }
+
+#[test]
+fn a_suspected_replica_is_asked_at_once_if_another_refuses_and_the_directory_has_no_majority() {
+    let cluster = Cluster::start(3, OPTIONS);
+    let (mut bucket, put) = cluster.run(cluster.upload(1, "k", b"data")).expect("an upload");
+    let set_hanging = |hangs| (2..=3).for_each(|id| cluster.machine(id, |machine| machine.hangs = hangs));
+    set_hanging(true);
+    cluster.pass(5_000);
+    cluster.machine(1, |machine| machine.has_withdrawn = true);
+    cluster.world().fails_directory = true;
+    set_hanging(false);
+    cluster.run(bucket.change(put)).expect("a commit");
+}

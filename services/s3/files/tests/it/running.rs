@@ -51,6 +51,9 @@ pub struct Machine {
     pub stale_directory: Option<Arc<Directory>>,
     pub is_full: bool,
     pub has_unlisted: bool,
+    pub disk_failure: Option<String>,
+    /// The member's replicas of buckets refuse all requests.
+    pub has_withdrawn: bool,
     /// This many more lookups fail, and so do reads until then.
     pub failing_lookups: u32,
     pub fails_reads: bool,
@@ -66,6 +69,7 @@ pub struct World {
     pub silent: BTreeSet<u32>,
     /// The number of queries that buckets have received. Each is linearizable, so it would wake a real group.
     pub queries: u64,
+    pub fails_directory: bool,
     pub heartbeats: u64,
     /// If set, `Command::Close` removes the bucket from the directory and fails with `OutcomeUnknown`. This
     /// simulates another member that removes the closed bucket before the replica has answered.
@@ -99,6 +103,7 @@ impl Cluster {
             machines,
             silent,
             queries: 0,
+            fails_directory: false,
             heartbeats: 0,
             overtakes_close: false,
             late_ms: None,
@@ -237,6 +242,9 @@ impl Process {
         id: u32,
         act: impl FnOnce(&mut State<MemoryStorage>) -> Result<T, Error>,
     ) -> Task<'_, Result<T, Error>> {
+        if self.own(|machine| machine.has_withdrawn) {
+            return Box::pin(ready(Err(Error::NotHere)));
+        }
         let mut world = self.cluster.world();
         let is_silent = world.silent.contains(&id);
         let state = world.buckets.entry(id).or_insert_with(|| State::restore(MemoryStorage::default()));
@@ -255,6 +263,9 @@ impl Host for Process {
         self.own(|machine| machine.stale_directory.clone()).unwrap_or_else(|| self.cluster.directory())
     }
     fn confirm_directory(&self) -> Task<'_, Result<(), Error>> {
+        if self.cluster.world().fails_directory {
+            return Box::pin(ready(Err(Error::Unavailable)));
+        }
         self.own(|machine| machine.stale_directory = None);
         Box::pin(ready(Ok(())))
     }
@@ -363,7 +374,10 @@ impl Host for Process {
     }
     fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
         let failure = self.own(|it| it.failing_lookups.checked_sub(1).map(|left| it.failing_lookups = left));
-        if failure.is_some() { Err(Error::Unavailable) } else { Ok(self.has_block(block)) }
+        if failure.is_some() { Err(Error::IndexDamaged) } else { Ok(self.has_block(block)) }
+    }
+    fn is_index_damaged(&self) -> bool {
+        self.own(|machine| machine.failing_lookups > 0)
     }
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
         self.own(|machine| machine.blocks.range(from..).map(|(block, _)| *block).take(limit).collect())
@@ -375,7 +389,11 @@ impl Host for Process {
         self.own(|machine| FreeSpace { for_records: !machine.is_full, for_blocks: !machine.is_full })
     }
     fn disk(&self) -> DiskState {
-        self.own(|machine| DiskState { has_unlisted: machine.has_unlisted, ..DiskState::default() })
+        self.own(|it| DiskState {
+            failure: it.disk_failure.clone(),
+            used_bytes: 0,
+            has_unlisted: it.has_unlisted,
+        })
     }
     fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>> {
         Box::pin(ready(self.own(|machine| machine.scrub)))
