@@ -63,6 +63,11 @@ pub(crate) struct Location {
 }
 
 impl Location {
+    /// Returns true if a file of this size ends before the block does.
+    pub fn exceeds(&self, file_bytes: u64) -> bool {
+        self.length > 0 && u64::from(self.offset) + u64::from(self.length) > file_bytes
+    }
+
     /// Returns the byte range of the block, including its padding.
     pub fn extent(&self) -> Range<u64> {
         let start = u64::from(self.offset);

@@ -51,8 +51,9 @@ impl fmt::Display for Notice {
             ),
             Finding::InDoubt { blocks } => write!(
                 f,
-                "{blocks} of the last blocks in {path} cannot be confirmed; they are kept until they are read whole, replaced or \
-                 swept. A power failure leaves such blocks of uploads that were not acknowledged"
+                "{blocks} of the last blocks in {path} cannot be confirmed; they are kept until they are \
+                 read whole, replaced or swept. A power failure leaves such blocks of uploads that were not \
+                 acknowledged. Otherwise the file is damaged or truncated"
             ),
             Finding::Failed { cause } => {
                 write!(

@@ -148,6 +148,7 @@ impl<D: Disk> Blocks<D> {
                     Err(error) => failure = Some(error),
                 }
             }
+            let doubt = doubt.or(location.exceeds(table.file_bytes).then_some(Doubt::Unread));
             if sound.len() >= REWRITE_BLOCKS && failure.is_none() {
                 failure = rewrite(&mut sound).err();
             }

@@ -12,22 +12,24 @@
 use std::io;
 use std::sync::Arc;
 
-use quorate_wal::Disk;
+use quorate_wal::{Disk, DiskFile};
 
 use super::file::IndexFile;
 use super::manifest::{Manifest, SavedPack};
 use super::{Doubt, IndexStore, PackContent, PackEntry};
 use crate::blocks::{Blocks, lock};
 use crate::error::{BlockError, is_exhaustion};
-use crate::format::{ClosedHeader, Key, PackName, Slot};
+use crate::format::{ClosedHeader, Key, Location, PackName, Slot};
 use crate::notice::Finding;
 use crate::pack::Pack;
 use crate::table::Table;
 
 impl PackContent {
+    /// Leaves out the blocks that a truncation of the file has cut off.
     fn of(table: &Table) -> Self {
         let mut content = PackContent::default();
-        table.blocks.iter().for_each(|(key, location)| content.add(key, *location));
+        let whole = table.blocks.iter().filter(|(_, location)| !location.exceeds(table.file_bytes));
+        whole.for_each(|(key, location)| content.add(key, *location));
         content
     }
 }
@@ -143,8 +145,10 @@ impl<D: Disk> Blocks<D> {
         if self.index().packs.get(&name.number).is_none_or(|pack| pack.unverified.is_none()) {
             return Ok(());
         }
-        match Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read_slot(location.slot)) {
-            Ok(Some(Slot::Block { key: stored, .. })) if stored == key => {}
+        let read = |pack: Pack<D>| Ok((pack.read_slot(location.slot)?, pack.file.size()?));
+        match Pack::open_read_only(&self.disk, name).and_then(read) {
+            Ok((Some(Slot::Block { key: stored, .. }), size)) if stored == key && !location.exceeds(size) => {
+            }
             Err(error) if is_exhaustion(&error) => return Err(self.error(name, error)),
             _ => _ = self.index().add_doubt(location, Doubt::Unread),
         }
@@ -156,6 +160,7 @@ impl<D: Disk> Blocks<D> {
 fn remaining_content<D: Disk>(pack: &Pack<D>, saved: &PackContent) -> Option<PackContent> {
     let table = Table::read(pack).ok()?;
     let is_clean = table.is_closed && table.failure.is_none() && table.unknown == 0 && table.dead.is_empty();
-    let is_subset = table.blocks.iter().all(|(_, location)| saved.live.contains(location.slot));
+    let is_saved = |it: &Location| saved.live.contains(it.slot) && !it.exceeds(table.file_bytes);
+    let is_subset = table.blocks.iter().all(|(_, location)| is_saved(location));
     (is_clean && is_subset).then(|| PackContent::of(&table))
 }

@@ -307,6 +307,28 @@ fn a_damaged_slot_is_found_before_a_confirmation_or_soon_after_the_start() {
 }
 
 #[test]
+fn the_blocks_that_a_truncation_has_cut_off_are_in_doubt_without_a_read() {
+    let disks = Disks::saved(0);
+    // This is the last block but one of its pack.
+    let (pack, range) = disks.open().locate(key(1)).unwrap();
+    let truncate = |disks: Disks| {
+        let content = disks.packs.content(&pack).unwrap()[..range.end as usize - 1].to_vec();
+        disks.packs.remove(&pack).unwrap();
+        disks.packs.create(&pack).unwrap().write_at(&[content.into()], 0).unwrap();
+        disks
+    };
+    let truncated = truncate(disks.duplicate());
+    assert_eq!(open(&truncated.packs).doubts(), 2);
+    assert_eq!(verify_all(&truncated.open()), 2);
+    let blocks = truncated.open();
+    (0..BLOCKS).for_each(|number| blocks.verify_slot(key(number)).unwrap());
+    assert_eq!(blocks.doubts(), 2);
+
+    disks.open().remove(&[key(0)]).unwrap();
+    assert_eq!(truncate(disks).open().doubts(), 2);
+}
+
+#[test]
 fn a_passing_error_during_the_verification_puts_no_block_in_doubt() {
     let disks = Disks::saved(0);
     let blocks = disks.open();
