@@ -10,7 +10,7 @@ use quorate_files::bucket::{self, Applied, BucketKind};
 use quorate_files::{
     Answer, Command, Delete, Error, Info, MAX_COMMAND_BYTES, Outcome, Proposal, Query, Versioning,
 };
-use quorate_kv::{GroupKind, State, levels};
+use quorate_kv::{GroupKind, State};
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::layout;
 use quorate_storage::Store;
@@ -157,8 +157,7 @@ impl BucketReplica {
         let kind =
             if matches!(command, Command::Import { .. }) { IndexGrowth::Restore } else { IndexGrowth::Write };
         if adds_names && !self.replica.index.admit(kind) {
-            let is_understood = self.replica.node.level.get() >= levels::INDEX_FULL;
-            return Err(if is_understood { Error::IndexFull } else { Error::Full });
+            return Err(Error::IndexFull);
         }
         let ticket = self.proposer.reserve(growth, self.replica.deadline(None)).await.map_err(unavailable)?;
         let entry = encode(ticket.origin(), time_ms, command);

@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_config::Config;
-use quorate_files::ObjectStore;
 use quorate_files::bucket::BucketKind;
-use quorate_kv::GroupKind;
+use quorate_files::{Error, ObjectStore};
+use quorate_kv::{GroupKind, levels};
 use quorate_node::cluster::{Cause, Hosted, Job, NewReplica, Reading, Refusals, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::metrics::family::Family;
@@ -148,9 +148,15 @@ impl Service for S3Service {
         node.spawn_when_ready(&self.runtime, ("comparison", Box::pin(comparisons)));
         self.reports.serve();
         let files = self.files.clone();
+        let cluster = Arc::clone(&self.cluster);
         self.cluster.rpc.serve::<BucketCalls, _>(&self.runtime, move |BucketRequest(request)| {
             let files = files.clone();
-            async move { files.serve(request).await }
+            let level = cluster.node.level.get();
+            let understood = move |error| match error {
+                Error::IndexFull if level < levels::INDEX_FULL => Error::Full,
+                error => error,
+            };
+            async move { files.serve(request).await.map_err(understood) }
         });
         let frontend = Arc::new(S3Frontend::new(node, self.s3.clone(), self.runtime.clone()));
         for port in ports.into_iter().flatten() {

@@ -7,11 +7,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_harness::s3::{Client, Failure, Request};
-use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 use super::store::{BLOCK_BYTES, Store, content, scaled};
 use crate::common::{Process, ok, program, refused, setup};
+use crate::released::{folder, program_of};
 
 const LARGE_BYTES: usize = 16 * BLOCK_BYTES;
 
@@ -275,6 +276,24 @@ fn ever_new_names_stop_only_their_bucket() {
     }
     (0..4).for_each(|_| _ = cluster.ok(0, &["files", "sweep"]));
     wait_until!(client.put("careless", "a", b"").is_ok(), TIMEOUT, "deletions make no room");
+}
+
+#[test]
+fn a_full_index_is_named_while_an_upgrade_is_held() {
+    let Some(release) = folder("-0.4") else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::start(Setup::new(program_of(&release, directory.path()), 1).with_s3());
+    cluster.create_s3_key(0);
+    cluster.s3(0).create_bucket("careless").expect("a bucket");
+    cluster.retry(&[0], &["upgrade", "hold"], TIMEOUT);
+    cluster.stop(0);
+    cluster.set_binary(0, program().as_ref());
+    cluster.launch_with(0, &["--index-memory=1MiB"]);
+    cluster.await_ready(0);
+    let mut client = cluster.s3(0);
+    let refusal =
+        (0..1_100).find_map(|number| client.put("careless", &format!("{number:-<1000}"), b"").err());
+    assert!(format!("{refusal:?}").contains("--index-memory"), "{refusal:?}");
 }
 
 #[test]

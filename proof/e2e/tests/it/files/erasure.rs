@@ -125,6 +125,14 @@ mod long {
 
     const LOCKED: &str = "locked";
 
+    #[test]
+    fn a_cluster_with_too_many_replicas_for_any_code_is_told_so() {
+        let cluster = Cluster::start(setup(5));
+        cluster.ok(0, &["replicas", "5"]);
+        let refusal = said(&cluster.run(&[0], &["files", "erasure", "3+2"]));
+        assert!(refusal.contains("`quorate replicas`"), "{refusal}");
+    }
+
     /// Converts while a client reads and writes, and each member is killed once. Returns what was written.
     fn convert_under_kills(store: &mut Store, code: &str, objects: &Objects) -> Objects {
         // At this rate the conversion outlasts the kills.

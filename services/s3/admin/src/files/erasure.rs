@@ -7,7 +7,7 @@ use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::RpcResult;
 use quorate_files::{CodingReport, CodingTotals, Error, ObjectStore};
-use quorate_kv::{Code, Command, Directory, DirectoryChange, ErasureChange, Members};
+use quorate_kv::{Code, Command, Directory, DirectoryChange, ErasureChange, Members, Misfit};
 use quorate_node::Cluster;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -35,6 +35,9 @@ fn refusal(directory: &Directory, members: &[u64], code: Code) -> Option<String>
     if let Err(misfit) = directory.check_code(code, members) {
         let remedy = match directory.best_code(members) {
             Some(best) => format!("the code {best} fits"),
+            None if matches!(misfit, Misfit::Replicas(_)) => {
+                "no code fits this cluster, unless `quorate replicas` lowers that number".into()
+            }
             None => "no code fits this cluster".into(),
         };
         return Some(format!("{}; {remedy}", misfit.explain(code)));
