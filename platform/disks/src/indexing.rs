@@ -17,8 +17,7 @@ const TABLES_PER_STEP: usize = 8;
 /// A failed checkpoint, repair or verification is retried once in this many steps.
 const RETRY_STEPS: u64 = 60;
 
-/// After this many failed repairs or verifications in a folder that otherwise works, the unreadable blocks
-/// are given up.
+/// After this many failed repairs or verifications in a row, the unreadable blocks are given up.
 const MAX_FAILURES: u32 = 3;
 
 /// The manifest has about 1 MB for each TiB of blocks, and is saved once in this many steps for each TiB.
@@ -74,14 +73,13 @@ impl IndexMaintenance {
 
     /// Returns true if pages were rebuilt.
     fn repair(&mut self, folder: &Folder) -> bool {
-        let may_give_up = self.failed_repairs >= MAX_FAILURES && !folder.has_failed();
-        match folder.blocks.repair_index(may_give_up) {
+        match folder.blocks.repair_index(self.failed_repairs >= MAX_FAILURES) {
             Ok(pages) => {
                 self.failed_repairs = 0;
                 pages > 0
             }
             Err(error) => {
-                self.failed_repairs = if folder.has_failed() { 1 } else { self.failed_repairs + 1 };
+                self.failed_repairs += 1;
                 tracing::warn!("a damaged page of the index of blocks cannot be rebuilt yet: {error}");
                 false
             }

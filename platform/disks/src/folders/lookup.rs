@@ -40,7 +40,7 @@ impl Folders {
     }
 
     pub fn is_index_damaged(&self) -> bool {
-        self.counted().any(|folder| folder.blocks.is_index_damaged())
+        self.counted().any(|folder| !folder.is_gone() && folder.blocks.is_index_damaged())
     }
 
     /// Returns true if [`verify_slots`](Self::verify_slots) may have to read the folder with this number.

@@ -9,7 +9,6 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::forms::Form;
 use super::reading::{Experience, Section};
 use super::volumes::Volumes;
 use crate::blob::{Blob, BlobId, BlockId};
@@ -19,8 +18,8 @@ use crate::message::{Request, Response};
 /// The maximum number of blocks in one `Request::Lacks`.
 const BATCH_BLOCKS: usize = 4096;
 
-/// How long a read that has failed waits for holders that are rebuilding a page of their index, and how often
-/// it asks them.
+/// How long a read that has failed waits for members that are rebuilding a page of their index, and how often
+/// it is repeated.
 const INDEX_REPAIR_MS: u64 = 20_000;
 const POLL_MS: u64 = 500;
 
@@ -31,44 +30,18 @@ impl Volumes {
         section: Section,
         seen: &mut Experience,
     ) -> Result<Bytes, Error> {
-        match self.read_anywhere(section, seen).await {
-            Err(_) if self.await_confirmation(section.block).await? => {
-                self.read_anywhere(section, seen).await
-            }
-            result => result,
-        }
-    }
-
-    /// Waits until the responsive holders can tell whether they have their pieces of a block. Returns true if
-    /// they have enough of one form. Fails if they have not, and one of them still cannot tell.
-    async fn await_confirmation(&self, block: BlockId) -> Result<bool, Error> {
-        let mut otherwise = Ok(false);
         let deadline = self.now_ms() + INDEX_REPAIR_MS;
-        let is_responsive = |member| self.is_up(member) && !self.is_suspected(member);
-        for form in Form::all(&self.host.directory(), block.volume) {
-            let mut confirmed = 0;
-            for (member, position) in Vec::from_iter(form.holders()) {
-                while is_responsive(member) {
-                    match self.ask(member, Request::Lacks([form.piece(block, position)].into())).await {
-                        Err(Error::IndexDamaged) if self.now_ms() < deadline => {
-                            self.host.sleep(POLL_MS).await
-                        }
-                        Err(Error::IndexDamaged) => {
-                            otherwise = Err(Error::IndexDamaged);
-                            break;
-                        }
-                        answer => {
-                            confirmed += usize::from(answer == Ok(Response::Blocks(Vec::new())));
-                            break;
-                        }
-                    }
-                }
+        loop {
+            seen.has_met_damaged_index = false;
+            let result = self.read_anywhere(section, seen).await;
+            if result.is_ok() || !seen.has_met_damaged_index {
+                return result;
             }
-            if confirmed >= form.threshold() {
-                return Ok(true);
+            if self.now_ms() >= deadline {
+                return Err(Error::IndexDamaged);
             }
+            self.host.sleep(POLL_MS).await;
         }
-        otherwise
     }
 
     /// Returns the ids of the unreadable `blobs`. A blob is unreadable if no running member can read one of

@@ -62,6 +62,8 @@ pub(super) struct Experience {
     silent: BTreeSet<u64>,
     /// The code of the form that has worked last; `None` for copies.
     pub code: Option<Code>,
+    /// A member could not tell whether it has a piece.
+    pub has_met_damaged_index: bool,
 }
 
 impl Experience {
@@ -166,6 +168,7 @@ impl Volumes {
         match if is_last_pass { call.await } else { self.unless_suspected(member, call).await } {
             Ok(Response::Data(data)) => return Some(data),
             Err(Error::OutcomeUnknown) => _ = seen.silent.insert(member),
+            Err(Error::IndexDamaged) => seen.has_met_damaged_index = true,
             _ => {}
         }
         None

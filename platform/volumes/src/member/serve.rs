@@ -34,9 +34,7 @@ impl Volumes {
                 let data = self.derive(block, block_bytes, source).await.ok_or(Error::NotHere)?;
                 self.store(block, data, false).await?
             }
-            Request::Read { block, offset, length } => {
-                self.read(block, offset, length).await.map(Response::Data)?
-            }
+            Request::Read { block, offset, length } => self.serve_read(block, offset, length).await?,
             Request::Lacks(blocks) => Response::Blocks(self.verified_missing_of(blocks).await?),
             Request::Moved { joining, leaving } => Response::Volumes(self.moved(joining, leaving).await?),
             Request::Full { member, for_records, for_blocks } => {
@@ -137,6 +135,14 @@ impl Volumes {
             state.written.extend(written.is_ok().then_some((block.bucket, block.blob())));
         });
         written
+    }
+
+    async fn serve_read(&self, block: BlockId, offset: u32, length: u32) -> Result<Response, Error> {
+        match self.read(block, offset, length).await {
+            // A damaged page can also keep a start from loading packs, so it can hide any block.
+            Err(_) if self.host.is_index_damaged() => Err(Error::IndexDamaged),
+            data => data.map(Response::Data),
+        }
     }
 
     pub(super) async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {

@@ -47,9 +47,11 @@ fn status_of(error: Error) -> Status {
         Error::TopicExists | Error::TopicIsBeingRestored => Status::already_exists(text),
         Error::Unreadable => Status::data_loss(text),
         Error::Full | Error::TooManyPartitions | Error::NoRoomForShards => Status::resource_exhausted(text),
-        Error::Unavailable | Error::NotHere | Error::Overloaded | Error::OutcomeUnknown => {
-            Status::unavailable(text)
-        }
+        Error::Unavailable
+        | Error::NotHere
+        | Error::IndexDamaged
+        | Error::Overloaded
+        | Error::OutcomeUnknown => Status::unavailable(text),
         _ => Status::failed_precondition(text),
     }
 }

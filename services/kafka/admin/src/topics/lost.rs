@@ -55,6 +55,7 @@ impl Call<'_> {
                     Err(Error::OffsetOutOfRange) => {
                         return Ok(pb::TopicLossesResponse { next: rest, ..page });
                     }
+                    Err(Error::IndexDamaged) => return Err(status_of(Error::IndexDamaged)),
                     Err(_) => page.silent_partitions.push(partition),
                 }
             }

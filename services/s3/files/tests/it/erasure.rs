@@ -129,26 +129,40 @@ fn a_member_says_why_its_disk_keeps_an_earlier_code() {
     set_code(&cluster, "off");
     convert(&cluster);
     assert!(matches!(&obstacles()[..], [why] if why.contains("its packs")), "{:?}", obstacles());
-    cluster.machine(6, |machine| machine.failing_lookups = u32::MAX);
+    cluster.machine(6, |machine| machine.index_rebuilt_ms = u64::MAX);
     assert_eq!(obstacles(), [""; 0]);
     cluster.machine(6, |machine| machine.disk_failure = Some("it is read-only".into()));
     assert!(matches!(&obstacles()[..], [why] if why.contains("replace that disk")), "{:?}", obstacles());
 }
 
+/// Returns a cluster in which only a member outside their volume has the blocks of `k`.
+fn misplaced() -> Cluster {
+    let cluster = start();
+    let outsider = (1..=MEMBERS).find(|id| cluster.block_count(*id) == 0).expect("three replicas");
+    let blocks =
+        (1..=MEMBERS).flat_map(|id| cluster.machine(id, |it| std::mem::take(&mut it.blocks))).collect();
+    cluster.machine(outsider, |machine| machine.blocks = blocks);
+    cluster
+}
+
 #[test]
 fn a_block_is_not_lost_while_its_holders_rebuild_their_indexes() {
-    for cluster in [start(), coded()] {
-        let damage =
-            |lookups| (1..=MEMBERS).for_each(|id| cluster.machine(id, |it| it.failing_lookups = lookups));
+    for cluster in [start(), coded(), misplaced()] {
+        let damage = |ms: u64| {
+            let end_ms = cluster.world().now_ms + ms;
+            for id in (1..=MEMBERS).filter(|id| cluster.block_count(*id) > 0) {
+                cluster.machine(id, |machine| machine.index_rebuilt_ms = end_ms);
+            }
+        };
         let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");
         let object = cluster.run(bucket.object("k", None)).expect("an object");
         let blobs = || object.content.blobs().iter().copied();
         let unreadable = || cluster.run(cluster.files(1).volumes().unreadable(bucket.id(), blobs()));
-        damage(4);
+        damage(3_000);
         assert_eq!(unreadable(), Ok([].into()));
-        damage(4);
+        damage(3_000);
         assert_eq!(cluster.get(2, "k"), Ok(content()));
-        damage(u32::MAX);
+        damage(100_000);
         assert_eq!(unreadable().map_err(Error::from), Err(Error::IndexDamaged));
         assert_eq!(cluster.get(2, "k"), Err(Error::IndexDamaged));
     }

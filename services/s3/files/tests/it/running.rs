@@ -54,8 +54,8 @@ pub struct Machine {
     pub disk_failure: Option<String>,
     /// The member's replicas of buckets refuse all requests.
     pub has_withdrawn: bool,
-    /// This many more lookups fail, and so do reads until then.
-    pub failing_lookups: u32,
+    /// Lookups and reads fail until this time.
+    pub index_rebuilt_ms: u64,
     pub fails_reads: bool,
     pub fails_writes: bool,
     pub stalls_writes: bool,
@@ -348,12 +348,12 @@ impl Host for Process {
         })
     }
     fn read_block(&self, block: BlockId, offset: u32, length: u32) -> Task<'_, Result<Bytes, Error>> {
+        if self.is_index_damaged() {
+            return Box::pin(ready(Err(Error::Damaged)));
+        }
         Box::pin(ready(self.own(|machine| {
             let data = machine.blocks.get(&block).ok_or(Error::NotHere)?;
             machine.reads.push(block);
-            if machine.failing_lookups > 0 {
-                return Err(Error::Damaged);
-            }
             if machine.fails_reads {
                 machine.in_doubt.insert(block);
                 return Err(Error::Unavailable);
@@ -373,11 +373,11 @@ impl Host for Process {
         self.own(|machine| machine.blocks.contains_key(&block) && !machine.in_doubt.contains(&block))
     }
     fn try_has_block(&self, block: BlockId) -> Result<bool, Error> {
-        let failure = self.own(|it| it.failing_lookups.checked_sub(1).map(|left| it.failing_lookups = left));
-        if failure.is_some() { Err(Error::IndexDamaged) } else { Ok(self.has_block(block)) }
+        if self.is_index_damaged() { Err(Error::IndexDamaged) } else { Ok(self.has_block(block)) }
     }
     fn is_index_damaged(&self) -> bool {
-        self.own(|machine| machine.failing_lookups > 0)
+        let now_ms = self.cluster.world().now_ms;
+        self.own(|machine| now_ms < machine.index_rebuilt_ms)
     }
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
         self.own(|machine| machine.blocks.range(from..).map(|(block, _)| *block).take(limit).collect())
