@@ -1,7 +1,7 @@
 //! One folder of a member's blocks. Checks that it belongs to this member and that it can be used.
 //!
 //! The folder has a *label* that names its member, and the data directory has a copy of the label. From these
-//! two, [`judge`] decides whether the folder belongs to the member. Until that is decided, the pack files
+//! two, `judge` decides whether the folder belongs to the member. Until that is decided, the pack files
 //! (which hold the blocks) are not even loaded. So nothing in the folder, including its label, is removed,
 //! hole-punched or overwritten. The copy of the label is deleted only if `judge` finds that the folder is
 //! unused.
@@ -9,9 +9,11 @@
 //! If the folder cannot be read or written, the member does not stop: its keyspaces and the other members
 //! keep working. [`Folder::check`] detects when the folder works again.
 
+mod ownership;
+
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -19,10 +21,10 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use quorate_blocks::{BlockError, DiskBlocks};
 use quorate_kv::{Directory, GroupKind, Members};
-use quorate_volumes::folder::{Consent, Facts, Label, Origin, Refusal, Verdict, is_of_other_store, judge};
+use quorate_volumes::folder::{Consent, Label, Origin, Refusal, is_of_other_store};
 
+use crate::copies;
 use crate::watchdog::Watchdog;
-use crate::{copies, indexing};
 
 /// How often the generation counter in the label is incremented while blocks are written. If the data
 /// directory is restored from a backup, its copy of the label has a lower counter than the folder's label.
@@ -32,7 +34,7 @@ const GENERATION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The delay before pack files (which hold the blocks) that failed to load are tried again. It doubles up to
 /// `MAX_RELOAD_INTERVAL`, because reading a bad sector can block a disk for seconds.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+pub const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RELOAD_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Debug, thiserror::Error)]
@@ -86,18 +88,6 @@ pub struct Shared {
     pub has_changed: AtomicBool,
 }
 
-struct Judgement {
-    verdict: Verdict,
-    /// The file for the copy of the label.
-    file: String,
-    /// True if the verdict's label is already stored in both the folder and the data directory.
-    is_recorded: bool,
-    has_moved: bool,
-    /// True if the data directory has a copy of the folder's label.
-    is_remembered: bool,
-    is_consent_needless: bool,
-}
-
 pub struct Folder {
     pub blocks: DiskBlocks,
     pub path: PathBuf,
@@ -113,6 +103,8 @@ pub struct Folder {
     has_generation: AtomicBool,
     /// Whether a block was written since the generation counter in the folder's label was last incremented.
     has_news: AtomicBool,
+    /// Whether the last load left out packs while a page of the index was damaged.
+    is_load_blocked: AtomicBool,
 }
 
 #[derive(Default)]
@@ -147,26 +139,8 @@ impl Folder {
             is_gone: AtomicBool::new(false),
             has_generation: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
+            is_load_blocked: AtomicBool::new(false),
         }
-    }
-
-    /// Checks whether this member would refuse to use its folder of blocks, without changing anything.
-    ///
-    /// # Errors
-    /// Returns `FolderError::Refused` if the folder would be refused.
-    pub fn preview(&self, known: &Known) -> Result<(), FolderError> {
-        match self.judge(known) {
-            Ok(Judgement { verdict: Verdict::Refuse(refusal), .. }) => Err(self.refused(refusal)),
-            _ => Ok(()),
-        }
-    }
-
-    pub fn is_remembered(&self, known: &Known) -> bool {
-        self.judge(known).is_ok_and(|it| it.is_remembered)
-    }
-
-    pub fn is_consent_needless(&self, known: &Known) -> bool {
-        self.judge(known).is_ok_and(|it| it.is_consent_needless)
     }
 
     /// Runs the first [check](Self::check).
@@ -242,7 +216,8 @@ impl Folder {
         if is_of_other_store(&label, store) {
             return Err(self.refused(Refusal::OtherStore));
         }
-        if state.left_out.is_some_and(|(since, interval)| since.elapsed() >= interval) {
+        let is_unblocked = self.is_load_blocked.load(Ordering::Acquire) && !self.blocks.is_index_damaged();
+        if is_unblocked || state.left_out.is_some_and(|(since, interval)| since.elapsed() >= interval) {
             self.load(state)?;
         }
         if !known.has_volumes() && self.blocks.usage().blocks == 0 {
@@ -270,114 +245,20 @@ impl Folder {
         Ok(())
     }
 
-    /// Decides whether the folder of blocks is this member's. If so, loads its pack files and returns its
-    /// label.
-    fn decide(&self, state: &mut State, known: &Known) -> Result<Label, FolderError> {
-        let Judgement { verdict, file, is_recorded, has_moved, .. } = self.judge(known)?;
-        let label = match verdict {
-            Verdict::Own(label) => label,
-            Verdict::Unused(_) if !self.can_be_created() && !self.path.exists() => {
-                return Err(FolderError::Absent { path: self.path.clone() });
-            }
-            Verdict::Unused(label) => {
-                let is_alone = self.shared.accepted.lock().is_empty();
-                if is_alone && self.shared.holder.origin == (Origin::Restarted { has_volumes: true }) {
-                    let path = self.path.display();
-                    tracing::warn!("{path} has no blocks; this member fetches those that it ought to have");
-                }
-                if self.shared.paths.len() > 1 {
-                    let retired =
-                        copies::retire(&self.shared.data_dir, self.shared.holder.member, &file, self.nonce);
-                    retired.map_err(|error| self.copy_error(error))?;
-                }
-                copies::remove(&self.shared.data_dir, &file).map_err(|error| self.copy_error(error))?;
-                label
-            }
-            Verdict::Wait => {
-                state.is_waiting = true;
-                return Err(FolderError::Undecided { path: self.path.clone() });
-            }
-            Verdict::Refuse(refusal) => return Err(self.refused(refusal)),
-        };
-        let other = self.shared.accepted.lock().entry(label.folder).or_insert(self.path.clone()).clone();
-        if other != self.path {
-            return Err(FolderError::Copied { path: self.path.clone(), other });
-        }
-        self.blocks.set_index_directory(indexing::directory(&self.shared.data_dir, &file), self.nonce);
-        self.load(state)?;
-        state.file = file;
-        (state.label, state.recorded, state.is_waiting) =
-            (Some(label), (is_recorded && !has_moved).then(Instant::now), false);
-        if !is_recorded && matches!(verdict, Verdict::Own(_)) {
-            let (path, blocks) = (self.path.display(), self.blocks.usage().blocks);
-            tracing::info!("{path} is labelled as this member's, with the {blocks} blocks that it has");
-            self.record(state)?;
-        }
-        Ok(label)
-    }
-
-    /// One of several folders is created only in the data directory. Any other path that does not exist may
-    /// be mistyped, or on a disk that is not mounted.
-    fn can_be_created(&self) -> bool {
-        self.shared.paths.len() == 1
-            || copies::spelling(&self.path) == copies::spelling(&self.shared.data_dir.join("files"))
-    }
-
-    fn judge(&self, known: &Known) -> Result<Judgement, BlockError> {
-        let Shared { holder, data_dir, consent, paths, accepted, .. } = &*self.shared;
-        let all = copies::read(data_dir, holder.member).map_err(|error| self.copy_error(error))?;
-        // Reading a folder locks it for good. An empty mount point must stay unlocked, so that its disk is
-        // found once it is mounted. The verdict is `Missing` in that case.
-        let is_unmounted = !consent.replace_lost
-            && holder.origin != Origin::Founded
-            && copies::find(&all, None, &self.path).is_some()
-            && is_empty(&self.path);
-        let text = if is_unmounted { None } else { self.blocks.disk().label()? };
-        let label = text.and_then(|text| Label::parse(&text));
-        let has_packs = !is_unmounted && self.blocks.disk().has_packs()?;
-        let own = copies::find(&all, label, &self.path);
-        // A folder without a copy counts as an addition only beside a folder that is known to be this
-        // member's, and never if it has blocks without a label. Otherwise it has taken another one's place.
-        let is_added =
-            !accepted.lock().is_empty() && (!has_packs || label.is_some_and(|it| it.generation > 0));
-        let facts = Facts {
-            member: holder.member,
-            origin: holder.origin,
-            consent: *consent,
-            remembered: own.or(all.first().filter(|_| !is_added)).map(|copy| copy.label),
-            label,
-            has_packs,
-            store: known.directory.store_id(),
-            removed: known.members.removed(),
-            is_confirmed: known.is_confirmed,
-            nonce: self.nonce,
-        };
-        let mut verdict = judge(&facts);
-        // The consent may be meant for another folder.
-        let is_consent_needless = verdict == Verdict::Refuse(Refusal::NeedlessConsent);
-        if is_consent_needless {
-            verdict = judge(&Facts { consent: Consent::default(), ..facts });
-        }
-        let file = match own {
-            Some(copy) => copy.file.clone(),
-            None if paths[0] == self.path && (paths.len() == 1 || all.is_empty()) => copies::FIRST.into(),
-            None => format!("{}-{:x}", copies::FIRST, self.nonce),
-        };
-        Ok(Judgement {
-            verdict,
-            file,
-            is_recorded: label == facts.remembered && label.map(Verdict::Own) == Some(verdict),
-            has_moved: own.is_some_and(|copy| copy.path != Some(copies::spelling(&self.path))),
-            is_remembered: own.zip(label).is_some_and(|(copy, label)| copy.label.folder == label.folder),
-            is_consent_needless,
-        })
-    }
-
     fn load(&self, state: &mut State) -> Result<(), BlockError> {
         let interval = state.left_out.map_or(RELOAD_INTERVAL, |(_, last)| MAX_RELOAD_INTERVAL.min(2 * last));
+        // Another thread may rebuild the page during the load.
+        let was_damaged = self.blocks.is_index_damaged();
         state.left_out = (self.blocks.load()? > 0).then(|| (Instant::now(), interval));
+        let is_blocked = state.left_out.is_some() && (was_damaged || self.blocks.is_index_damaged());
+        self.is_load_blocked.store(is_blocked, Ordering::Release);
         self.log_notices();
         Ok(())
+    }
+
+    /// Returns true until a damaged page of the index is rebuilt, and the packs that it kept out are loaded.
+    pub fn is_index_damaged(&self) -> bool {
+        !self.is_gone() && (self.blocks.is_index_damaged() || self.is_load_blocked.load(Ordering::Acquire))
     }
 
     pub fn log_notices(&self) {
@@ -391,7 +272,7 @@ impl Folder {
     }
 
     /// Increments the generation counter in the folder's label, and writes the label to the data directory
-    /// first and then to the folder. [`judge`] relies on that order.
+    /// first and then to the folder. `judge` relies on that order.
     fn record(&self, state: &mut State) -> Result<(), BlockError> {
         let Some(label) = &mut state.label else {
             return Err(BlockError::from_io(
@@ -489,8 +370,4 @@ impl Folder {
     fn copy_error(&self, error: io::Error) -> BlockError {
         BlockError::from_io(self.shared.data_dir.join(copies::FIRST).display().to_string(), error)
     }
-}
-
-fn is_empty(folder: &Path) -> bool {
-    std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
 }

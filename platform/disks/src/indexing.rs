@@ -15,10 +15,10 @@ use crate::folders::Folders;
 const TABLES_PER_STEP: usize = 8;
 
 /// A failed checkpoint, repair or verification is retried once in this many steps.
-const RETRY_STEPS: u64 = 60;
+pub const RETRY_STEPS: u64 = 60;
 
 /// After this many failed repairs or verifications in a row, the unreadable blocks are given up.
-const MAX_FAILURES: u32 = 3;
+pub const MAX_FAILURES: u32 = 3;
 
 /// The manifest has about 1 MB for each TiB of blocks, and is saved once in this many steps for each TiB.
 const SAVE_STEPS_PER_TIB: u64 = 60;

@@ -1,5 +1,7 @@
 //! Tests of folders that are added, left out, lost and exchanged.
 
+mod indexing;
+
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;

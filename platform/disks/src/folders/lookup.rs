@@ -3,6 +3,7 @@
 use quorate_blocks::{BlockError, Key};
 
 use super::Folders;
+use crate::folder::Folder;
 
 impl Folders {
     /// Returns true if the block is durable and not in doubt.
@@ -39,8 +40,11 @@ impl Folders {
         Ok(first_keys(lists.collect::<Result<_, _>>()?, limit))
     }
 
+    /// Returns true while a damaged page hides blocks. A failed folder still serves reads, so it matters
+    /// here, unless its disk hangs and the page cannot be rebuilt.
     pub fn is_index_damaged(&self) -> bool {
-        self.counted().any(|folder| !folder.is_gone() && folder.blocks.is_index_damaged())
+        let responsive = self.all().filter(|folder| !folder.watchdog.is_stalled());
+        responsive.chain(self.counted()).any(Folder::is_index_damaged)
     }
 
     /// Returns true if [`verify_slots`](Self::verify_slots) may have to read the folder with this number.
