@@ -313,7 +313,7 @@ impl Volumes {
         let before = coded();
         let result = self.read_or_await_index(section, seen).await;
         if result.is_err() && self.refresh_directory().await && coded() != before {
-            return self.read_anywhere(section, seen).await;
+            return self.read_or_await_index(section, seen).await;
         }
         result
     }

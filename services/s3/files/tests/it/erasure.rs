@@ -169,6 +169,18 @@ fn a_block_is_not_lost_while_its_holders_rebuild_their_indexes() {
 }
 
 #[test]
+fn a_block_is_not_lost_if_its_code_changes_while_indexes_are_rebuilt() {
+    let cluster = coded();
+    let outdated = cluster.directory();
+    set_code(&cluster, "3+2");
+    convert(&cluster);
+    let end_ms = cluster.world().now_ms + 100_000;
+    (1..=MEMBERS).for_each(|id| cluster.machine(id, |machine| machine.index_rebuilt_ms = end_ms));
+    cluster.machine(2, |machine| machine.stale_directory = Some(outdated));
+    assert_eq!(cluster.get(2, "k"), Err(Error::IndexDamaged));
+}
+
+#[test]
 fn nothing_is_missing_in_a_volume_that_is_removed_during_a_comparison() {
     let cluster = coded();
     (0..8).for_each(|number| _ = cluster.put(1, &number.to_string(), &content()).expect("a put"));
