@@ -82,6 +82,8 @@ pub fn check_page_and_readiness() {
     };
     assert!(get(0, "/console/records/pages.js").ends_with(PAGE));
     assert!(get(0, "/console/services.js").contains(r#"from "./records/pages.js";"#));
-    assert!(get(0, "/readyz?include=records").contains("[-]records failed: the log is not here"));
+    // The check reads a survey of the cluster, which can be a second old.
+    let failure = "[-]records failed: the log is not here";
+    super::wait_until("the check fails", || get(0, "/readyz?include=records").contains(failure));
     super::wait_until("the check passes", || get(1, "/readyz/records").ends_with("ok\n"));
 }
