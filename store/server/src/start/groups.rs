@@ -173,6 +173,8 @@ fn limits(config: &Config, is_first: bool, is_first_leader: bool) -> Limits {
     let election_ticks = ticks(config.election_timeout_ms);
     let resting = Resting { idle_ticks: ticks(IDLE_MS).into(), answer_ticks: (election_ticks / 2).into() };
     Limits {
+        request_ticks: ticks(config.request_timeout.as_millis() as u64 + 2 * config.election_timeout_ms)
+            .into(),
         retain_entries,
         retain_bytes: Limits::default()
             .retain_bytes
@@ -212,5 +214,14 @@ mod tests {
             false,
         );
         assert_eq!((limits.retain_entries, limits.retain_bytes), (7, Limits::default().retain_bytes));
+    }
+
+    /// An election can take two election timeouts, and a request must outlast it.
+    #[test]
+    fn a_request_waits_for_a_leader_for_five_seconds_and_two_election_timeouts() {
+        for (election_timeout_ms, wait_ms) in [(1_000, 7_000), (5_000, 15_000)] {
+            let limits = limits(&Config { election_timeout_ms, ..Config::default() }, true, false);
+            assert_eq!(limits.request_ticks, u64::from(ticks(wait_ms)));
+        }
     }
 }
