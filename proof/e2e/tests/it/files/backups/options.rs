@@ -8,7 +8,7 @@ use quorate_harness::redis::Redis;
 use quorate_harness::s3::{KEY_ID, List, SECRET};
 use serde_json::Value;
 
-use super::{back_up, blank, fails, json, said, single, text};
+use super::{await_store_id, back_up, blank, fails, json, said, single, text};
 use crate::common::{free_ports, ok, quorate, refused};
 use crate::files::store::{BUCKET, Store, small_blobs};
 
@@ -138,6 +138,7 @@ mod long {
         objects.insert("large".into(), 17 << 20);
         assert_refused(&mut remote(other, other, "backup"), "in the cluster that is saved");
         store.fill(BUCKET, &objects);
+        await_store_id(&store.cluster);
         succeeds(remote(store, other, "backup"));
         store.cluster.s3(0).delete(BUCKET, &objects.pop_last().expect("an object").0).expect("deleted");
         let second = succeeds(remote(store, other, "backup"));
