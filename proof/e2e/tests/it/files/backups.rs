@@ -36,8 +36,8 @@ fn blank(members: usize) -> Store {
     Store { cluster: Cluster::start(Store::setup(members, "raft")) }
 }
 
-/// Waits until the object store has its id, which it gets a moment after its first bucket or access key. A prune
-/// takes earlier runs for those of another cluster, and keeps the last of them.
+/// Waits until the object store has its id, which it gets a moment after its first bucket or access key. A
+/// prune takes earlier runs for those of another cluster, and keeps the last of them.
 fn await_store_id(cluster: &Cluster) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let plan =
