@@ -5,6 +5,7 @@
 //! The variable `FUZZ_TARGET` names the decoder, and `FUZZ_SEEDS` names a directory for the seed inputs.
 #![no_main]
 
+mod amqp;
 mod memory;
 mod mirror_messages;
 mod options;
@@ -22,6 +23,7 @@ mod quorate {
     pub mod flags;
 }
 
+const AMQP: Target = Target { name: "amqp", run: amqp::run, seeds: amqp::seeds };
 const OPTIONS: Target = Target { name: "options", run: options::run, seeds: options::seeds };
 const MIRROR: Target =
     Target { name: "mirror", run: quorate_proxy::fuzzing::run, seeds: quorate_proxy::fuzzing::seeds };
@@ -50,7 +52,7 @@ fn select() {
     let name = std::env::var("FUZZ_TARGET").unwrap_or_default();
     let Some(target) = TARGETS
         .iter()
-        .chain([&OPTIONS, &MIRROR, &MIRROR_MESSAGES, &CACHE_TRANSFER, &TOPIC_FOLLOW])
+        .chain([&AMQP, &OPTIONS, &MIRROR, &MIRROR_MESSAGES, &CACHE_TRANSFER, &TOPIC_FOLLOW])
         .find(|target| target.name == name)
     else {
         eprintln!("FUZZ_TARGET=\"{name}\": there is no such target");

@@ -15,7 +15,7 @@ use crate::tree::root;
 const TARGETS: &str = "store/server/src/fuzzing";
 
 /// The fuzz targets outside [`TARGETS`], which `fuzz/src/main.rs` adds.
-const OTHERS: [&str; 5] = ["cache_transfer", "mirror", "mirror_messages", "options", "topic_follow"];
+const OTHERS: [&str; 6] = ["amqp", "cache_transfer", "mirror", "mirror_messages", "options", "topic_follow"];
 
 const INSTRUMENTATION: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
                                -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \

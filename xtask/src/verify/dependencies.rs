@@ -13,7 +13,7 @@ use crate::tree::{Package, Tree};
 use edges::EDGES;
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 29] = [
+const PURE: [&str; 33] = [
     "protocol",
     "detector",
     "synod",
@@ -43,6 +43,10 @@ const PURE: [&str; 29] = [
     "redis-cluster",
     "resharding",
     "mirror",
+    "feed",
+    "amqp-wire",
+    "queues",
+    "amqp",
 ];
 
 /// The crates that export functions to JavaScript, or declare one of the C library. Both count as unsafe

@@ -1,0 +1,187 @@
+//! A member's end of its feed. It packs commands into numbered entries, and keeps these until they are
+//! applied.
+//!
+//! After a loss the group ignores all later entries, so all unapplied ones are repeated (go-back-N). The
+//! sender does not bound the commands that wait for the window: each connection must bound its own.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::NodeId;
+use quorate_protocol::codec::{Encode, Writer};
+
+use crate::entry::{Entry, FeedId};
+use crate::feeds::{Feed, Feeds};
+
+/// The commands in unapplied entries take at most this much, unless there is only one.
+pub const MAX_IN_FLIGHT_BYTES: usize = 4 << 20;
+
+/// The commands of an entry take at most this much, unless there is only one.
+pub const MAX_ENTRY_BYTES: usize = 256 << 10;
+
+/// Each repetition without progress doubles the timeout, at most this many times. So a slow group is not
+/// slowed further by copies.
+const MAX_DOUBLINGS: u32 = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Opening,
+    Open,
+    Ended,
+}
+
+#[derive(Debug)]
+struct InFlight {
+    entry: Bytes,
+    command_bytes: usize,
+}
+
+#[derive(Debug)]
+pub struct Sender<C> {
+    id: FeedId,
+    nonce: u64,
+    phase: Phase,
+    /// The commands that are in no entry yet, with their sizes.
+    waiting: VecDeque<(C, usize)>,
+    /// The entries after number `applied`.
+    in_flight: VecDeque<InFlight>,
+    in_flight_bytes: usize,
+    applied: u64,
+    must_repeat: bool,
+    timeout_ticks: u32,
+    ticks_without_progress: u32,
+    doublings: u32,
+}
+
+impl<C: Encode> Sender<C> {
+    /// `nonce` must be random, because it must differ from those of the member's earlier senders. `feeds` may
+    /// be outdated. Entries are repeated after `timeout_ticks` without progress.
+    pub fn new(member: NodeId, nonce: u64, feeds: &Feeds, timeout_ticks: u32) -> Self {
+        Sender {
+            id: feeds.next_id(member),
+            nonce,
+            phase: Phase::Opening,
+            waiting: VecDeque::new(),
+            in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
+            applied: 0,
+            must_repeat: true,
+            timeout_ticks,
+            ticks_without_progress: 0,
+            doublings: 0,
+        }
+    }
+
+    /// Returns the feed while it is open. The member must then report it to the leader's
+    /// [`Monitor`](crate::Monitor) at intervals.
+    pub fn open_feed(&self) -> Option<FeedId> {
+        (self.phase == Phase::Open).then_some(self.id)
+    }
+
+    /// If true, no further command will be applied. The connections must close, and new ones need a new
+    /// sender.
+    pub fn has_ended(&self) -> bool {
+        self.phase == Phase::Ended
+    }
+
+    /// Queues a command whose encoding takes about `bytes`.
+    pub fn push(&mut self, command: C, bytes: usize) {
+        if self.phase != Phase::Ended {
+            self.waiting.push_back((command, bytes));
+        }
+    }
+
+    /// Returns the encoded entries that the member must now propose, in this order.
+    pub fn poll(&mut self) -> Vec<Bytes> {
+        let must_repeat = core::mem::take(&mut self.must_repeat);
+        match self.phase {
+            Phase::Opening if must_repeat => {
+                [Writer::whole(&Entry::<C>::Open { feed: self.id, nonce: self.nonce })].into()
+            }
+            Phase::Opening | Phase::Ended => Vec::new(),
+            Phase::Open => {
+                let first = if must_repeat { 0 } else { self.in_flight.len() };
+                while let Some(entry) = self.next_entry() {
+                    self.in_flight_bytes += entry.command_bytes;
+                    self.in_flight.push_back(entry);
+                }
+                self.in_flight.range(first..).map(|it| it.entry.clone()).collect()
+            }
+        }
+    }
+
+    /// Takes the record that [`Feeds::apply`] has returned on this member's replica.
+    pub fn on_applied(&mut self, feed: &Feed) {
+        if feed.id.member != self.id.member || feed.id.generation < self.id.generation {
+            return;
+        }
+        let is_own = feed.id == self.id && feed.nonce == self.nonce;
+        self.ticks_without_progress = 0;
+        self.doublings = 0;
+        if self.phase == Phase::Opening && !is_own {
+            // An earlier sender's request has taken this generation.
+            self.id.generation = feed.id.generation + 1;
+            self.must_repeat = true;
+            return;
+        }
+        if self.phase == Phase::Ended || !is_own || !feed.is_open {
+            self.phase = Phase::Ended;
+            self.waiting.clear();
+            self.in_flight.clear();
+            return;
+        }
+        self.phase = Phase::Open;
+        while self.applied < feed.applied
+            && let Some(entry) = self.in_flight.pop_front()
+        {
+            self.applied += 1;
+            self.in_flight_bytes -= entry.command_bytes;
+        }
+    }
+
+    /// Makes the next [`poll`](Self::poll) repeat all unapplied entries. Call it when the leader has changed.
+    pub fn repeat(&mut self) {
+        self.must_repeat = true;
+        self.ticks_without_progress = 0;
+    }
+
+    pub fn tick(&mut self) {
+        if self.phase != Phase::Opening && self.in_flight.is_empty() {
+            return;
+        }
+        self.ticks_without_progress += 1;
+        if self.ticks_without_progress >= self.timeout_ticks.saturating_mul(1 << self.doublings) {
+            self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
+            self.repeat();
+        }
+    }
+
+    /// Gives the feed up, and returns the entry that ends it sooner than the leader's timeout would.
+    pub fn end(self) -> Option<Bytes> {
+        self.open_feed().map(|feed| Writer::whole(&Entry::<C>::End { feed }))
+    }
+
+    /// Moves waiting commands into one more entry. Returns `None` if none waits or fits.
+    fn next_entry(&mut self) -> Option<InFlight> {
+        let mut commands = Vec::new();
+        let mut command_bytes = 0;
+        while let Some((command, bytes)) = self.waiting.pop_front_if(|(_, bytes)| {
+            let total = command_bytes + *bytes;
+            let fits_window = self.in_flight_bytes + total <= MAX_IN_FLIGHT_BYTES;
+            match commands.is_empty() {
+                true => fits_window || self.in_flight.is_empty(),
+                false => fits_window && total <= MAX_ENTRY_BYTES,
+            }
+        }) {
+            commands.push(command);
+            command_bytes += bytes;
+        }
+        if commands.is_empty() {
+            return None;
+        }
+        let number = self.applied + self.in_flight.len() as u64 + 1;
+        let entry = Writer::whole(&Entry::Commands { feed: self.id, number, commands });
+        Some(InFlight { entry, command_bytes })
+    }
+}

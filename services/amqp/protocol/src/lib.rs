@@ -1,0 +1,22 @@
+//! A member's side of AMQP 0-9-1, as values without sockets or clocks.
+//!
+//! ```text
+//!   bytes ──▶ Handshake ──▶ Connection ── actions ──▶ Multiplexer ── entries ──▶ the virtual host's log
+//!   bytes ◀──────────────── Connection ◀── events ─── Multiplexer ◀── outputs ── the member's own replica
+//! ```
+//!
+//! Each socket has a [`Handshake`] and then a [`Connection`], which parse and encode frames. They share
+//! nothing, so a host can run them on any thread. One [`Multiplexer`] joins a member's connections to a
+//! virtual host.
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod connection;
+mod handshake;
+mod multiplexer;
+
+pub use connection::{CLOSE_TIMEOUT_MS, Connection, MAX_MESSAGE_BYTES};
+pub use handshake::{Credentials, HANDSHAKE_TIMEOUT_MS, Handshake, Identity, Settings, Step};
+pub use multiplexer::{ConnectionKey, Event, Multiplexer};

@@ -1,0 +1,10 @@
+//! Connections and a virtual host together, driven by the bytes of clients.
+
+mod client;
+mod cluster;
+mod connections;
+mod differential;
+mod failover;
+mod handshake;
+mod queues;
+mod simulation;

@@ -1,0 +1,126 @@
+//! The entries of a virtual host's log.
+
+use bytes::Bytes;
+use quorate_amqp_wire::{Exception, Method, Properties, ShortString};
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_protocol::layout;
+
+/// What an action weighs besides its variable parts.
+const ACTION_OVERHEAD_BYTES: usize = 128;
+
+/// The first byte of [`Entry::Continue`]. The entries of feeds begin with lower ones.
+const CONTINUE_TAG: u8 = 128;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Entry {
+    /// Encoded as the feed's [`Sender`](quorate_feed::Sender) encodes it.
+    Feed(quorate_feed::Entry<Command>),
+    /// The leader's entry, which executes deferred commands. Like every entry, it also continues the cleanup.
+    Continue,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Command {
+    /// The member's own number for the connection. It is never used twice within a feed.
+    pub connection: u64,
+    pub action: Action,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Opens the connection. `wants_cancel` is the client's capability `consumer_cancel_notify`.
+    Connect {
+        wants_cancel: bool,
+    },
+    /// Any method from the client but `basic.publish`.
+    Method {
+        channel: u16,
+        method: Method,
+    },
+    Publish {
+        channel: u16,
+        is_mandatory: bool,
+        message: Message,
+    },
+    /// An error that the member has found. It takes its place after the client's earlier commands.
+    Raise {
+        channel: u16,
+        exception: Exception,
+    },
+    /// The member has written this many further deliveries to the socket, and no longer needs their bodies.
+    Credit {
+        deliveries: u32,
+    },
+    /// The socket is closed. This is the last command of every connection.
+    Disconnect,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Message {
+    pub exchange: ShortString,
+    pub routing_key: ShortString,
+    pub properties: Properties,
+    pub body: Bytes,
+}
+
+impl Action {
+    /// Returns about how much memory the action takes, which is more than its encoding.
+    pub fn weight(&self) -> usize {
+        let variable = match self {
+            Action::Publish { message, .. } => message.size(),
+            Action::Method { method, .. } => method.variable_bytes(),
+            Action::Raise { exception, .. } => exception.text.len(),
+            Action::Connect { .. } | Action::Credit { .. } | Action::Disconnect => 0,
+        };
+        ACTION_OVERHEAD_BYTES + variable
+    }
+}
+
+impl Message {
+    /// Returns what the message counts towards the quota and a connection's credit.
+    pub fn size(&self) -> usize {
+        self.exchange.len() + self.routing_key.len() + self.properties.as_bytes().len() + self.body.len()
+    }
+}
+
+impl Encode for Entry {
+    fn encode(&self, out: &mut Writer) {
+        match self {
+            Entry::Feed(entry) => entry.encode(out),
+            Entry::Continue => out.u8(CONTINUE_TAG),
+        }
+    }
+}
+
+impl Decode for Entry {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        match input.peek() {
+            Some(CONTINUE_TAG) => input.u8().map(|_| Entry::Continue),
+            _ => Decode::decode(input).map(Entry::Feed),
+        }
+    }
+}
+
+layout!(struct Command { connection, action });
+layout!(enum Action "virtual host: action" {
+    0 => Connect { wants_cancel },
+    1 => Method { channel in short, method },
+    2 => Publish { channel in short, is_mandatory, message },
+    3 => Raise { channel in short, exception },
+    4 => Credit { deliveries },
+    5 => Disconnect,
+});
+layout!(struct Message { exchange, routing_key, properties, body });
+
+/// The layout of a `u16`.
+pub(crate) mod short {
+    use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+
+    pub fn encode(number: &u16, out: &mut Writer) {
+        number.cast_signed().encode(out);
+    }
+
+    pub fn decode(input: &mut Reader) -> Result<u16, Malformed> {
+        i16::decode(input).map(i16::cast_unsigned)
+    }
+}

@@ -1,0 +1,104 @@
+//! A virtual host as a [`Kind`] of group, and the leader's two duties: it ends the feeds of silent members,
+//! and proposes entries while work is pending.
+
+use core::marker::PhantomData;
+
+use bytes::Bytes;
+use quorate_amqp_wire::ShortString;
+use quorate_feed::{FeedId, Monitor};
+use quorate_group::{Context, Kind};
+use quorate_kv::Storage;
+use quorate_protocol::NodeId;
+use quorate_protocol::codec::{Malformed, Reader, Writer};
+
+use crate::command::Entry;
+use crate::output::Output;
+use crate::state::{Replies, VirtualHost};
+
+#[derive(Debug)]
+pub struct VirtualHostKind<S> {
+    name: ShortString,
+    member: NodeId,
+    feed_timeout_ticks: u32,
+    /// `None` unless this replica is the established leader.
+    leader: Option<Leader>,
+    storage: PhantomData<fn() -> S>,
+}
+
+#[derive(Debug)]
+struct Leader {
+    monitor: Monitor,
+    /// An [`Entry::Continue`] is on its way. One at a time leaves room for the clients' entries between them.
+    is_continuing: bool,
+}
+
+/// A member's periodic message to the leader that its feed is in use.
+#[derive(Clone, Copy, Debug)]
+pub struct Report(pub FeedId);
+
+impl<S: Storage> VirtualHostKind<S> {
+    /// Creates the kind for the replica on `member`. `name` appears only in error texts.
+    pub fn new(name: ShortString, member: NodeId, feed_timeout_ticks: u32) -> Self {
+        VirtualHostKind { name, member, feed_timeout_ticks, leader: None, storage: PhantomData }
+    }
+
+    fn propose_to_continue(&mut self, state: &VirtualHost<S>, context: &mut Context<Output>) {
+        if let Some(leader) = &mut self.leader
+            && !leader.is_continuing
+            && state.has_pending_work()
+        {
+            leader.is_continuing = true;
+            context.proposals.push(Writer::whole(&Entry::Continue));
+        }
+    }
+}
+
+impl<S: Storage> Kind for VirtualHostKind<S> {
+    type State = VirtualHost<S>;
+    type Command = Entry;
+    type Input = Report;
+    type Output = Output;
+
+    fn decode(entry: Bytes, _max_level: u32) -> Result<Entry, Malformed> {
+        Reader::whole(entry)
+    }
+
+    fn apply(&mut self, state: &mut Self::State, index: u64, entry: Entry, context: &mut Context<Output>) {
+        if let (Entry::Continue, Some(leader)) = (&entry, &mut self.leader) {
+            leader.is_continuing = false;
+        }
+        let replies =
+            Replies { virtual_host: &self.name, member: self.member, outputs: &mut context.outputs };
+        state.apply(index, entry, replies);
+        self.propose_to_continue(state, context);
+    }
+
+    fn step(&mut self, _state: &Self::State, Report(feed): Report, _context: &mut Context<Output>) {
+        if let Some(leader) = &mut self.leader {
+            leader.monitor.on_report(feed);
+        }
+    }
+
+    fn on_role(&mut self, state: &Self::State, context: &mut Context<Output>) {
+        let leader = Leader { monitor: Monitor::new(self.feed_timeout_ticks), is_continuing: false };
+        self.leader = context.is_established.then_some(leader);
+        self.propose_to_continue(state, context);
+    }
+
+    fn on_dropped(&mut self, _state: &Self::State, proposal: Bytes) {
+        if let Some(leader) = &mut self.leader {
+            leader.is_continuing &= proposal != Writer::whole(&Entry::Continue);
+        }
+    }
+
+    fn tick(&mut self, state: &Self::State, context: &mut Context<Output>) {
+        let Some(leader) = &mut self.leader else { return };
+        let end = |feed| Writer::whole(&Entry::Feed(quorate_feed::Entry::End { feed }));
+        context.proposals.extend(leader.monitor.tick(state.feeds()).into_iter().map(end));
+        self.propose_to_continue(state, context);
+    }
+
+    fn is_active(&self, state: &Self::State) -> bool {
+        self.leader.is_some() && (state.has_pending_work() || state.feeds().open().next().is_some())
+    }
+}

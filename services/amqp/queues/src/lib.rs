@@ -1,0 +1,26 @@
+//! A virtual host as a kind of group: its exchanges, queues, messages, consumers and unacknowledged
+//! deliveries.
+//!
+//! The commands are AMQP's methods, and reach the log through each member's [feed](quorate_feed). Applying
+//! them decides everything, also which consumer gets which message. So every replica knows every reply, and a
+//! member answers its clients from the outputs of its own replica. A change of leader is only a pause.
+//!
+//! Where nothing else is said, the behaviour and the error texts are those of the classic queues of RabbitMQ
+//! 4.2. Every queue is replicated and survives a restart, whether or not it is declared `durable`.
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod arguments;
+mod command;
+mod kind;
+pub mod limits;
+mod matching;
+mod output;
+mod state;
+
+pub use command::{Action, Command, Entry, Message};
+pub use kind::{Report, VirtualHostKind};
+pub use output::{Delivery, MessageId, Output, Reply, Request};
+pub use state::{Usage, VirtualHost};

@@ -1,0 +1,65 @@
+//! The commands that entries have [deferred](crate::Output::Executed). They are in the store and also in
+//! memory, with their messages.
+
+use quorate_protocol::layout;
+
+use super::keys;
+use super::records::{ConnectionId, DeferredId, MultiMap, Records, Writes};
+use crate::command::Action;
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Deferred {
+    pub connection: ConnectionId,
+    pub action: Action,
+}
+
+layout!(struct Deferred { connection, action });
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    commands: Records<DeferredId, Deferred>,
+    by_connection: MultiMap<ConnectionId, DeferredId>,
+    bytes: u64,
+}
+
+impl Backlog {
+    pub fn is_empty(&self) -> bool {
+        self.commands.count() == 0
+    }
+
+    /// Returns the weight of all commands.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub fn has(&self, connection: ConnectionId) -> bool {
+        self.by_connection.count(connection) != 0
+    }
+
+    /// Returns the connection with deferred commands whose turn follows that of `last`.
+    pub fn next_after(&self, last: ConnectionId) -> Option<ConnectionId> {
+        self.by_connection.key_after(last).copied()
+    }
+
+    pub fn push(&mut self, id: DeferredId, deferred: Deferred) {
+        self.bytes += deferred.action.weight() as u64;
+        self.by_connection.insert(deferred.connection, id);
+        self.commands.insert(id, deferred);
+    }
+
+    pub fn pop(&mut self, connection: ConnectionId) -> Option<Action> {
+        let id = self.by_connection.first(connection)?;
+        self.by_connection.remove(connection, id);
+        let action = self.commands.remove(id).action;
+        self.bytes -= action.weight() as u64;
+        Some(action)
+    }
+
+    pub fn mark_stored(&mut self) {
+        self.commands.mark_stored();
+    }
+
+    pub fn flush(&mut self, writes: &mut Writes) {
+        self.commands.flush(keys::DEFERRED, writes);
+    }
+}

@@ -1,0 +1,263 @@
+//! Executes one entry. A method that fails changes nothing, and then closes its channel or its connection.
+//!
+//! Messages are dispatched after each command, so the result of a client's commands does not depend on how
+//! they were packed into entries. Deferring changes only how the commands of different connections
+//! interleave.
+
+mod bindings;
+mod channels;
+mod consuming;
+mod dispatch;
+mod exchanges;
+mod publishing;
+mod queues;
+mod settling;
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
+use alloc::vec::Vec;
+use core::fmt;
+
+use quorate_amqp_wire::method::BasicPublish;
+use quorate_amqp_wire::{Method, ShortString};
+use quorate_feed::Outcome;
+use quorate_protocol::codec::Writer;
+use quorate_protocol::{NodeId, Random};
+
+use super::backlog::Deferred;
+use super::clients::{Connection, Obstacle};
+use super::records::{ChannelId, ConnectionId, DeferredId, ListId, QueueId, Writes};
+use super::{Content, keys};
+use crate::command::{Action, Command, Entry};
+use crate::limits::{CLEANUP_STEP, ENTRY_WORK, MAX_BACKLOG_BYTES};
+use crate::output::{Output, Reply};
+
+/// What only the replies depend on. It differs between replicas, so it must not influence the state.
+pub struct Replies<'a> {
+    pub virtual_host: &'a str,
+    pub member: NodeId,
+    pub outputs: &'a mut Vec<Output>,
+}
+
+pub(super) struct Execution<'a> {
+    content: &'a mut Content,
+    replies: Replies<'a>,
+    /// The queues that may have both a message and a consumer for it.
+    to_dispatch: VecDeque<QueueId>,
+    /// The prefetches and credits that have room again.
+    to_wake: Vec<Obstacle>,
+    /// See [`ENTRY_WORK`].
+    work: usize,
+    /// The weight of the executed actions of this member's connections, by their numbers.
+    executed: BTreeMap<u64, usize>,
+    /// The nonce of the command's feed, which makes generated names hard to guess.
+    nonce: u64,
+}
+
+/// An exchange or a queue, as error texts name it.
+#[derive(Clone, Copy)]
+struct Subject<'a> {
+    kind: &'static str,
+    name: &'a str,
+    virtual_host: &'a str,
+}
+
+impl fmt::Display for Subject<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} '{}' in vhost '{}'", self.kind, self.name, self.virtual_host)
+    }
+}
+
+impl<'a> Execution<'a> {
+    pub fn new(content: &'a mut Content, replies: Replies<'a>) -> Self {
+        Execution {
+            content,
+            replies,
+            to_dispatch: VecDeque::new(),
+            to_wake: Vec::new(),
+            work: 0,
+            executed: BTreeMap::new(),
+            nonce: 0,
+        }
+    }
+
+    /// Returns `None` if the entry has changed nothing, and otherwise the write of its feed.
+    pub fn run(mut self, entry: Entry) -> Option<Writes> {
+        let feed = match entry {
+            Entry::Continue => {
+                self.resume();
+                None
+            }
+            Entry::Feed(entry) => {
+                let (feed, outcome) = self.content.feeds.apply(entry)?;
+                match outcome {
+                    Outcome::Reset => self.reset(feed.id.member),
+                    Outcome::Execute(commands) => {
+                        commands.into_iter().for_each(|it| self.accept(feed.id.member, it))
+                    }
+                }
+                Some(feed)
+            }
+        };
+        self.clean();
+        let Replies { member, outputs, .. } = self.replies;
+        outputs.extend(
+            self.executed.into_iter().map(|(connection, weight)| Output::Executed { connection, weight }),
+        );
+        outputs.extend(feed.filter(|feed| feed.id.member == member).map(Output::Feed));
+        Some(
+            feed.iter()
+                .map(|feed| (keys::of(keys::FEED, &[feed.id.member.0]), Some(Writer::whole(feed))))
+                .collect(),
+        )
+    }
+
+    fn reset(&mut self, member: NodeId) {
+        if self.content.topology.exchanges.count() == 0 {
+            self.declare_standard_exchanges();
+        }
+        for connection in self.content.clients.connections_of(member) {
+            self.disconnect(connection);
+        }
+        self.dispatch();
+    }
+
+    /// Executes or defers a command.
+    fn accept(&mut self, member: NodeId, Command { connection: number, action }: Command) {
+        let Some(connection) = self.content.clients.connection(member, number) else {
+            self.note_executed(member, number, &action);
+            if let Action::Connect { wants_cancel } = action {
+                self.connect(member, number, wants_cancel);
+            }
+            return;
+        };
+        // Clients that reconnect again and again could fill the backlog without end. So when it is far beyond
+        // its limit, a client that has gone loses its deferred commands, none of which has been answered.
+        let is_abandoned =
+            action == Action::Disconnect && self.content.backlog.bytes() >= 4 * MAX_BACKLOG_BYTES;
+        if !is_abandoned && (self.work >= ENTRY_WORK || self.content.backlog.has(connection)) {
+            let id = DeferredId(self.content.counters.next_id());
+            return self.content.backlog.push(id, Deferred { connection, action });
+        }
+        self.execute_and_dispatch(connection, action);
+    }
+
+    /// Executes deferred commands, in an entry of their own. A connection's turn lasts until its work is
+    /// done.
+    fn resume(&mut self) {
+        while self.work < ENTRY_WORK
+            && let Some(connection) =
+                self.content.backlog.next_after(ConnectionId(self.content.counters.last_resumed))
+        {
+            self.content.counters.last_resumed = connection.0;
+            while self.work < ENTRY_WORK
+                && let Some(action) = self.content.backlog.pop(connection)
+            {
+                self.execute_and_dispatch(connection, action);
+            }
+        }
+    }
+
+    /// Frees messages of purged and deleted queues.
+    fn clean(&mut self) {
+        let Content { lists, messages, .. } = self.content;
+        for reference in
+            core::iter::from_fn(|| lists.pop_orphaned()).take(CLEANUP_STEP + messages.new_count())
+        {
+            messages.release(reference.message);
+        }
+    }
+
+    fn note_executed(&mut self, member: NodeId, number: u64, action: &Action) {
+        if member == self.replies.member && *action != Action::Disconnect {
+            *self.executed.entry(number).or_default() += action.weight();
+        }
+    }
+
+    fn execute_and_dispatch(&mut self, connection: ConnectionId, action: Action) {
+        let Connection { member, number, .. } = self.content.clients.connections[connection];
+        self.note_executed(member, number, &action);
+        self.nonce = self.content.feeds.latest(member).map_or(0, |feed| feed.nonce);
+        let records = |content: &Content| content.topology.record_count() + content.clients.record_count();
+        let before = records(self.content);
+        self.execute(connection, action);
+        self.dispatch();
+        self.work += 1 + before.abs_diff(records(self.content));
+    }
+
+    fn execute(&mut self, connection: ConnectionId, action: Action) {
+        let (channel, result) = match action {
+            Action::Credit { deliveries } => return self.credit(connection, deliveries),
+            Action::Disconnect => return self.disconnect(connection),
+            Action::Connect { .. } => return,
+            _ if self.content.clients.connections[connection].is_closing => return,
+            Action::Raise { channel, exception } => (channel, Err(exception)),
+            Action::Method { channel, method } => {
+                let id = method.id();
+                (channel, self.call(connection, channel, method).map_err(|it| it.caused_by(id)))
+            }
+            Action::Publish { channel, is_mandatory, message } => {
+                let result = self.open_channel(connection, channel).and_then(|open| {
+                    open.map_or(Ok(()), |channel| self.publish(channel, is_mandatory, message))
+                });
+                (channel, result.map_err(|it| it.caused_by(BasicPublish::ID)))
+            }
+        };
+        if let Err(exception) = result {
+            self.raise(connection, channel, exception);
+        }
+    }
+
+    fn subject<'n>(&self, kind: &'static str, name: &'n str) -> Subject<'n>
+    where
+        'a: 'n,
+    {
+        Subject { kind, name, virtual_host: self.replies.virtual_host }
+    }
+
+    /// Returns a name that has never been generated before.
+    fn generate_name(&mut self, prefix: &str) -> ShortString {
+        let id = self.content.counters.next_id();
+        let random = Random::new(self.nonce ^ id).next_u64();
+        ShortString::truncated(&format!("{prefix}{random:016x}{id:06x}"))
+    }
+
+    fn create_list(&mut self) -> ListId {
+        let list = ListId(self.content.counters.next_id());
+        self.content.lists.create(list);
+        list
+    }
+
+    fn answer(&mut self, channel: ChannelId, method: impl Into<Method>) {
+        self.reply(channel, Reply::Method(method.into()));
+    }
+
+    fn answer_unless(&mut self, no_wait: bool, channel: ChannelId, method: impl Into<Method>) {
+        if !no_wait {
+            self.answer(channel, method);
+        }
+    }
+
+    fn reply(&mut self, channel: ChannelId, reply: Reply) {
+        let channel = &self.content.clients.channels[channel];
+        self.send(channel.connection, channel.number, reply);
+    }
+
+    fn send(&mut self, connection: ConnectionId, channel: u16, reply: Reply) {
+        let connection = &self.content.clients.connections[connection];
+        self.replies.send(connection.member, connection.number, channel, reply);
+    }
+}
+
+impl Replies<'_> {
+    fn send(&mut self, member: NodeId, connection: u64, channel: u16, reply: Reply) {
+        if member == self.member {
+            self.outputs.push(Output::Reply { connection, channel, reply });
+        }
+    }
+}
+
+/// RabbitMQ removes line breaks from the names that a client declares, binds and deletes.
+fn without_line_breaks(name: ShortString) -> ShortString {
+    if name.contains(['\r', '\n']) { ShortString::truncated(&name.replace(['\r', '\n'], "")) } else { name }
+}

@@ -1,0 +1,103 @@
+//! Starts and cancels consumers, sets their prefetch, and gets single messages.
+
+use quorate_amqp_wire::method::{
+    BasicCancel, BasicCancelOk, BasicConsume, BasicConsumeOk, BasicGet, BasicGetEmpty, BasicQos, BasicQosOk,
+};
+use quorate_amqp_wire::{Exception, ReplyCode};
+
+use super::Execution;
+use crate::output::Request;
+use crate::state::clients::{Consumer, Obstacle};
+use crate::state::records::{ChannelId, ConsumerId};
+use crate::{arguments, limits};
+
+impl Execution<'_> {
+    pub(super) fn consume(&mut self, channel: ChannelId, consume: BasicConsume) -> Result<(), Exception> {
+        let clients = &self.content.clients;
+        if clients.consumer(channel, &consume.consumer_tag).is_some() {
+            let why = format_args!("attempt to reuse consumer tag '{}'", consume.consumer_tag);
+            return Err(Exception::new(ReplyCode::NotAllowed, why));
+        }
+        let name = self.queue_name(channel, consume.queue)?;
+        let queue = self.find_queue(channel, &name)?;
+        let subject = self.subject("queue", &name);
+        arguments::check_consumer(&consume.arguments, subject)?;
+        let other = clients.consumers_by_queue().first(queue);
+        if other.is_some_and(|other| consume.exclusive || clients.consumers[other].is_exclusive) {
+            return Err(Exception::new(ReplyCode::AccessRefused, format_args!("{subject} in exclusive use")));
+        }
+        limits::CONSUMERS.check(clients.consumers.count() + 1)?;
+        let prefetch = if consume.no_ack { 0 } else { clients.channels[channel].consumer_prefetch };
+        let mut tag = consume.consumer_tag;
+        while tag.is_empty() || self.content.clients.consumer(channel, &tag).is_some() {
+            tag = self.generate_name("amq.ctag-");
+        }
+        self.answer_unless(consume.no_wait, channel, BasicConsumeOk { consumer_tag: tag.clone() });
+        let id = self.content.counters.next_id();
+        let consumer = Consumer {
+            channel,
+            queue,
+            tag,
+            prefetch,
+            prefetched: 0,
+            turn: id,
+            suspended_by: None,
+            is_auto_ack: consume.no_ack,
+            is_exclusive: consume.exclusive,
+        };
+        self.content.clients.add_consumer(ConsumerId(id), consumer);
+        self.to_dispatch.push_back(queue);
+        Ok(())
+    }
+
+    /// The consumer's deliveries stay with its channel.
+    pub(super) fn cancel(&mut self, channel: ChannelId, BasicCancel { consumer_tag, no_wait }: BasicCancel) {
+        if let Some(id) = self.content.clients.consumer(channel, &consumer_tag) {
+            self.remove_consumer(id);
+        }
+        self.answer_unless(no_wait, channel, BasicCancelOk { consumer_tag });
+    }
+
+    /// Removes a consumer, and its queue if that is auto-delete and has no other.
+    pub(super) fn remove_consumer(&mut self, id: ConsumerId) {
+        let queue = self.content.clients.remove_consumer(id).queue;
+        let is_unused = self.content.clients.consumers_by_queue().count(queue) == 0;
+        if is_unused && self.content.topology.queues[queue].is_auto_delete {
+            self.remove_queue(queue);
+        }
+    }
+
+    pub(super) fn set_prefetch(&mut self, id: ChannelId, qos: BasicQos) -> Result<(), Exception> {
+        if qos.prefetch_size != 0 {
+            let why = format_args!("prefetch_size!=0 ({})", qos.prefetch_size);
+            return Err(Exception::new(ReplyCode::NotImplemented, why));
+        }
+        let channel = &mut self.content.clients.channels[id];
+        if qos.global {
+            channel.prefetch = qos.prefetch_count;
+        } else {
+            channel.consumer_prefetch = qos.prefetch_count;
+            channel.prefetch = 0;
+        }
+        self.answer(id, BasicQosOk {});
+        self.to_wake.push(Obstacle::Channel(id));
+        Ok(())
+    }
+
+    /// Neither prefetch nor credit applies: the member bounds the requests that it reads from a client.
+    pub(super) fn get(&mut self, channel: ChannelId, get: BasicGet) -> Result<(), Exception> {
+        let queue = self.find_queue(channel, &self.queue_name(channel, get.queue)?)?;
+        if !get.no_ack {
+            limits::UNACKNOWLEDGED
+                .check(self.content.lists.count(self.content.clients.channels[channel].unacknowledged) + 1)?;
+        }
+        match self.content.lists.pop(self.content.topology.queues[queue].ready) {
+            Some(reference) => {
+                let request = Request::Get { messages_left: self.ready_count(queue) };
+                self.deliver(channel, reference, request, get.no_ack);
+            }
+            None => self.answer(channel, BasicGetEmpty::default()),
+        }
+        Ok(())
+    }
+}

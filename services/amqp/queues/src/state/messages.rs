@@ -1,0 +1,97 @@
+//! The sizes and reference counts of messages. A message is stored once, however many queues have it, and its
+//! content is only in the store.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use quorate_protocol::codec::Writer;
+
+use super::keys;
+use super::records::Writes;
+use crate::command::Message;
+use crate::limits::CLEANUP_STEP;
+use crate::output::MessageId;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Head {
+    size: u32,
+    references: u32,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Messages {
+    heads: BTreeMap<MessageId, Head>,
+    /// The messages that are waiting to be deleted.
+    unreferenced: BTreeSet<MessageId>,
+    bytes: u64,
+    /// The messages that the current entry has published.
+    new: BTreeMap<MessageId, Message>,
+}
+
+impl Messages {
+    pub fn count(&self) -> u64 {
+        self.heads.len() as u64
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub fn size(&self, id: MessageId) -> Option<u32> {
+        self.heads.get(&id).map(|head| head.size)
+    }
+
+    pub fn has_unreferenced(&self) -> bool {
+        !self.unreferenced.is_empty()
+    }
+
+    pub fn new_count(&self) -> usize {
+        self.new.len()
+    }
+
+    /// Adds a message that has no references yet.
+    pub fn insert(&mut self, id: MessageId, message: Message) {
+        self.load(id, u32::try_from(message.size()).expect("an entry is shorter than 4 GiB"));
+        self.new.insert(id, message);
+    }
+
+    /// Like `insert`, for a message that is in the store.
+    pub fn load(&mut self, id: MessageId, size: u32) {
+        self.heads.insert(id, Head { size, references: 0 });
+        self.unreferenced.insert(id);
+        self.bytes += u64::from(size);
+    }
+
+    pub fn retain(&mut self, id: MessageId) {
+        let head = self.heads.get_mut(&id).expect("a referenced message exists");
+        if head.references == 0 {
+            self.unreferenced.remove(&id);
+        }
+        head.references += 1;
+    }
+
+    pub fn release(&mut self, id: MessageId) {
+        let head = self.heads.get_mut(&id).expect("a referenced message exists");
+        head.references -= 1;
+        if head.references == 0 {
+            self.unreferenced.insert(id);
+        }
+    }
+
+    /// Appends the new messages, and the deletions of some unreferenced ones. Returns the bytes that these
+    /// free.
+    pub fn flush(&mut self, writes: &mut Writes) -> u64 {
+        let before = self.bytes;
+        for _ in 0..CLEANUP_STEP + self.new.len() {
+            let Some(id) = self.unreferenced.pop_first() else { break };
+            let head = self.heads.remove(&id).expect("an unreferenced message exists");
+            self.bytes -= u64::from(head.size);
+            if self.new.remove(&id).is_none() {
+                writes.push((keys::message(id, head.size), None));
+            }
+        }
+        // Encoding copies the message, so the store does not keep the rest of its entry in memory.
+        let write = |(id, message)| (keys::message(id, self.heads[&id].size), Some(Writer::whole(&message)));
+        writes.extend(core::mem::take(&mut self.new).into_iter().map(write));
+        before - self.bytes
+    }
+}

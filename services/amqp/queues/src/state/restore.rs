@@ -1,0 +1,147 @@
+//! Rebuilds a virtual host from its store, without reading the messages of its queues.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_group::Replicated;
+use quorate_kv::{State, Storage};
+use quorate_protocol::codec::{Malformed, Reader};
+
+use super::backlog::Deferred;
+use super::clients::{Channel, Connection, Consumer};
+use super::lists::Page;
+use super::records::{
+    BindingId, ChannelId, ConnectionId, ConsumerId, DeferredId, ExchangeId, ListId, QueueId,
+};
+use super::topology::{Binding, Destination, Queue};
+use super::{Content, VirtualHost, keys};
+use crate::output::MessageId;
+
+const KEY: Malformed = Malformed("virtual host: key");
+
+/// A record is loaded after those that it refers to.
+const ORDER: [u8; 12] = [
+    keys::COUNTERS,
+    keys::FEED,
+    keys::MESSAGE,
+    keys::LIST,
+    keys::PAGE,
+    keys::CONNECTION,
+    keys::CHANNEL,
+    keys::EXCHANGE,
+    keys::QUEUE,
+    keys::BINDING,
+    keys::CONSUMER,
+    keys::DEFERRED,
+];
+
+impl<S: Storage> Replicated for VirtualHost<S> {
+    type Storage = S;
+
+    fn restore(store: State<S>) -> Result<Self, Malformed> {
+        let mut content = Content::default();
+        let mut loaded = 0;
+        for kind in ORDER {
+            let mut found = Vec::new();
+            store.scan_keys(&[kind], &[kind], store.revision(), &mut |key| {
+                found.push(key.to_vec());
+                true
+            });
+            for key in &found {
+                content
+                    .load(key, || store.at(key, store.revision()).map(|record| record.value).ok_or(KEY))?;
+            }
+            loaded += found.len() as u64;
+        }
+        if loaded != store.key_count() {
+            return Err(KEY);
+        }
+        content.topology.mark_stored();
+        content.clients.mark_stored();
+        content.lists.mark_stored();
+        content.backlog.mark_stored();
+        Ok(VirtualHost { store, content })
+    }
+
+    fn store(&self) -> &State<S> {
+        &self.store
+    }
+
+    fn store_mut(&mut self) -> &mut State<S> {
+        &mut self.store
+    }
+}
+
+fn require(is_present: bool) -> Result<(), Malformed> {
+    if is_present { Ok(()) } else { Err(Malformed("virtual host: a record refers to one that is absent")) }
+}
+
+impl Content {
+    fn load(
+        &mut self,
+        key: &[u8],
+        value: impl FnOnce() -> Result<Bytes, Malformed>,
+    ) -> Result<(), Malformed> {
+        let (kind, numbers) = keys::parse(key).ok_or(KEY)?;
+        match (kind, &numbers[..]) {
+            (keys::COUNTERS, []) => self.counters = Reader::whole(value()?)?,
+            (keys::MESSAGE, &[id, size]) => self.messages.load(MessageId(id), size.try_into().or(Err(KEY))?),
+            (keys::PAGE, &[list, _]) => {
+                for (position, reference) in Reader::whole::<Page>(value()?)? {
+                    require(self.lists.has_assigned(ListId(list), position))?;
+                    require(self.messages.size(reference.message).is_some())?;
+                    self.messages.retain(reference.message);
+                    self.lists.insert(ListId(list), position, reference);
+                }
+            }
+            (_, &[id]) => self.load_record(kind, id, value()?)?,
+            _ => return Err(KEY),
+        }
+        Ok(())
+    }
+
+    fn load_record(&mut self, kind: u8, id: u64, value: Bytes) -> Result<(), Malformed> {
+        let Content { feeds, topology, clients, lists, backlog, .. } = self;
+        match kind {
+            keys::FEED => feeds.load(Reader::whole(value)?),
+            keys::LIST => lists.load(ListId(id), Reader::whole(value)?),
+            keys::CONNECTION => {
+                let connection: Connection = Reader::whole(value)?;
+                require(lists.is_owned(connection.unwritten))?;
+                clients.add_connection(ConnectionId(id), connection);
+            }
+            keys::CHANNEL => {
+                let channel: Channel = Reader::whole(value)?;
+                require(lists.is_owned(channel.unacknowledged))?;
+                require(clients.connections.get(channel.connection).is_some())?;
+                clients.add_channel(ChannelId(id), channel);
+            }
+            keys::EXCHANGE => topology.add_exchange(ExchangeId(id), Reader::whole(value)?),
+            keys::QUEUE => {
+                let queue: Queue = Reader::whole(value)?;
+                require(lists.is_owned(queue.ready))?;
+                require(queue.owner.is_none_or(|owner| clients.connections.get(owner).is_some()))?;
+                topology.add_queue(QueueId(id), queue);
+            }
+            keys::BINDING => {
+                let binding: Binding = Reader::whole(value)?;
+                require(topology.has(Destination::Exchange(binding.source)))?;
+                require(topology.has(binding.destination))?;
+                topology.add_binding(BindingId(id), binding);
+            }
+            keys::CONSUMER => {
+                let consumer: Consumer = Reader::whole(value)?;
+                require(clients.channels.get(consumer.channel).is_some())?;
+                require(topology.has(Destination::Queue(consumer.queue)))?;
+                clients.add_consumer(ConsumerId(id), consumer);
+            }
+            keys::DEFERRED => {
+                let deferred: Deferred = Reader::whole(value)?;
+                require(clients.connections.get(deferred.connection).is_some())?;
+                backlog.push(DeferredId(id), deferred);
+            }
+            _ => return Err(KEY),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,254 @@
+//! Exchanges, queues and the bindings between them, with their indexes.
+//!
+//! The default exchange has no record: it routes to the queue that the routing key names.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+
+use quorate_amqp_wire::{ShortString, Table};
+use quorate_protocol::layout;
+
+use super::keys;
+use super::records::{BindingId, ConnectionId, ExchangeId, ListId, MultiMap, QueueId, Records, Writes};
+use crate::matching;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExchangeType {
+    Direct,
+    Fanout,
+    Topic,
+    Headers,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Exchange {
+    pub name: ShortString,
+    pub kind: ExchangeType,
+    /// The exchange that gets the messages which no binding matches. It need not exist.
+    pub alternate: Option<ShortString>,
+    pub arguments: Table,
+    pub is_durable: bool,
+    pub is_auto_delete: bool,
+    pub is_internal: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Queue {
+    pub name: ShortString,
+    /// The connection to which the queue is exclusive.
+    pub owner: Option<ConnectionId>,
+    pub ready: ListId,
+    pub arguments: Table,
+    pub is_durable: bool,
+    pub is_auto_delete: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Destination {
+    Queue(QueueId),
+    Exchange(ExchangeId),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Binding {
+    pub source: ExchangeId,
+    pub destination: Destination,
+    pub routing_key: ShortString,
+    /// Sorted, because their order does not distinguish bindings.
+    pub arguments: Table,
+}
+
+layout!(enum ExchangeType "virtual host: exchange type" { 0 => Direct, 1 => Fanout, 2 => Topic, 3 => Headers });
+layout!(struct Exchange { name, kind, alternate, arguments; flags is_durable, is_auto_delete, is_internal });
+layout!(struct Queue { name, owner, ready, arguments; flags is_durable, is_auto_delete });
+layout!(enum Destination "virtual host: destination" { 0 => Queue(queue), 1 => Exchange(exchange) });
+layout!(struct Binding { source, destination, routing_key, arguments });
+
+impl ExchangeType {
+    pub fn from_name(name: &str) -> Option<ExchangeType> {
+        use ExchangeType::*;
+        [Direct, Fanout, Topic, Headers].into_iter().find(|kind| kind.name() == name)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            ExchangeType::Direct => "direct",
+            ExchangeType::Fanout => "fanout",
+            ExchangeType::Topic => "topic",
+            ExchangeType::Headers => "headers",
+        }
+    }
+}
+
+impl fmt::Display for ExchangeType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// The bindings of one exchange that have the same routing key, by destination and arguments.
+pub type Targets = BTreeMap<(Destination, Table), BindingId>;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Topology {
+    pub exchanges: Records<ExchangeId, Exchange>,
+    pub queues: Records<QueueId, Queue>,
+    bindings: Records<BindingId, Binding>,
+    exchanges_by_name: BTreeMap<ShortString, ExchangeId>,
+    queues_by_name: BTreeMap<ShortString, QueueId>,
+    queues_by_owner: MultiMap<ConnectionId, QueueId>,
+    /// The bindings of each exchange that has any, by routing key. Topic patterns are in their indexed form.
+    routes: BTreeMap<ExchangeId, BTreeMap<String, Targets>>,
+    bindings_by_destination: MultiMap<Destination, BindingId>,
+    argument_bytes: usize,
+}
+
+impl Topology {
+    pub fn exchange_named(&self, name: &str) -> Option<ExchangeId> {
+        self.exchanges_by_name.get(name).copied()
+    }
+
+    pub fn queue_named(&self, name: &str) -> Option<QueueId> {
+        self.queues_by_name.get(name).copied()
+    }
+
+    pub fn exclusive_queues(&self, owner: ConnectionId) -> Vec<QueueId> {
+        self.queues_by_owner.to_vec(owner)
+    }
+
+    pub fn routes(&self, source: ExchangeId) -> Option<&BTreeMap<String, Targets>> {
+        self.routes.get(&source)
+    }
+
+    pub fn binding_count(&self) -> usize {
+        self.bindings.count()
+    }
+
+    pub fn record_count(&self) -> usize {
+        self.exchanges.count() + self.queues.count() + self.bindings.count()
+    }
+
+    pub fn argument_bytes(&self) -> usize {
+        self.argument_bytes
+    }
+
+    pub fn has(&self, destination: Destination) -> bool {
+        match destination {
+            Destination::Queue(id) => self.queues.get(id).is_some(),
+            Destination::Exchange(id) => self.exchanges.get(id).is_some(),
+        }
+    }
+
+    pub fn find_binding(&self, binding: &Binding) -> Option<BindingId> {
+        let targets = self.routes.get(&binding.source)?.get(&self.route_key(binding))?;
+        targets.get(&(binding.destination, binding.arguments.clone())).copied()
+    }
+
+    pub fn add_exchange(&mut self, id: ExchangeId, exchange: Exchange) {
+        self.argument_bytes += exchange.arguments.as_bytes().len();
+        self.exchanges_by_name.insert(exchange.name.clone(), id);
+        self.exchanges.insert(id, exchange);
+    }
+
+    pub fn add_queue(&mut self, id: QueueId, queue: Queue) {
+        self.argument_bytes += queue.arguments.as_bytes().len();
+        self.queues_by_name.insert(queue.name.clone(), id);
+        if let Some(owner) = queue.owner {
+            self.queues_by_owner.insert(owner, id);
+        }
+        self.queues.insert(id, queue);
+    }
+
+    pub fn add_binding(&mut self, id: BindingId, binding: Binding) {
+        self.argument_bytes += binding.arguments.as_bytes().len();
+        let key = self.route_key(&binding);
+        let targets = self.routes.entry(binding.source).or_default().entry(key).or_default();
+        targets.insert((binding.destination, binding.arguments.clone()), id);
+        self.bindings_by_destination.insert(binding.destination, id);
+        self.bindings.insert(id, binding);
+    }
+
+    /// Removes an exchange, its bindings in both directions, and the auto-delete exchanges that are unused
+    /// then.
+    pub fn remove_exchange(&mut self, id: ExchangeId) {
+        self.remove_exchanges(Vec::from([id]));
+    }
+
+    /// Removes a queue, its bindings, and the auto-delete exchanges that are unused then.
+    pub fn remove_queue(&mut self, id: QueueId) -> Queue {
+        let unused = self.unbind_all(self.bindings_by_destination.to_vec(Destination::Queue(id)));
+        self.remove_exchanges(unused);
+        let queue = self.queues.remove(id);
+        self.argument_bytes -= queue.arguments.as_bytes().len();
+        self.queues_by_name.remove(&queue.name);
+        if let Some(owner) = queue.owner {
+            self.queues_by_owner.remove(owner, id);
+        }
+        queue
+    }
+
+    /// Removes a binding, and the auto-delete exchanges that are unused then.
+    pub fn remove_binding(&mut self, id: BindingId) {
+        let unused = self.unbind_all(Vec::from([id]));
+        self.remove_exchanges(unused);
+    }
+
+    /// A chain of auto-delete exchanges can be long, so this does not recurse.
+    fn remove_exchanges(&mut self, mut pending: Vec<ExchangeId>) {
+        while let Some(id) = pending.pop() {
+            if self.exchanges.get(id).is_none() {
+                continue;
+            }
+            let outgoing =
+                self.routes.get(&id).into_iter().flat_map(BTreeMap::values).flat_map(Targets::values);
+            self.unbind_all(outgoing.copied().collect());
+            pending.extend(self.unbind_all(self.bindings_by_destination.to_vec(Destination::Exchange(id))));
+            let exchange = self.exchanges.remove(id);
+            self.argument_bytes -= exchange.arguments.as_bytes().len();
+            self.exchanges_by_name.remove(&exchange.name);
+        }
+    }
+
+    /// Removes bindings, and returns the auto-delete exchanges that have lost their last one.
+    fn unbind_all(&mut self, bindings: Vec<BindingId>) -> Vec<ExchangeId> {
+        let mut unused = Vec::new();
+        for id in bindings {
+            let binding = self.bindings.remove(id);
+            let key = self.route_key(&binding);
+            self.argument_bytes -= binding.arguments.as_bytes().len();
+            self.bindings_by_destination.remove(binding.destination, id);
+            let routes = self.routes.get_mut(&binding.source).expect("a binding is indexed");
+            let targets = routes.get_mut(&key).expect("a binding is indexed");
+            targets.remove(&(binding.destination, binding.arguments));
+            if targets.is_empty() {
+                routes.remove(&key);
+            }
+            if routes.is_empty() {
+                self.routes.remove(&binding.source);
+                unused.extend(self.exchanges[binding.source].is_auto_delete.then_some(binding.source));
+            }
+        }
+        unused
+    }
+
+    fn route_key(&self, binding: &Binding) -> String {
+        match self.exchanges[binding.source].kind {
+            ExchangeType::Topic => matching::index_key(&binding.routing_key),
+            _ => String::from(&*binding.routing_key),
+        }
+    }
+
+    pub fn mark_stored(&mut self) {
+        self.exchanges.mark_stored();
+        self.queues.mark_stored();
+        self.bindings.mark_stored();
+    }
+
+    pub fn flush(&mut self, writes: &mut Writes) {
+        self.exchanges.flush(keys::EXCHANGE, writes);
+        self.queues.flush(keys::QUEUE, writes);
+        self.bindings.flush(keys::BINDING, writes);
+    }
+}
