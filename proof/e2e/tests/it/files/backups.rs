@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use quorate_api::proto::quorate::BackupPlanRequest;
-use quorate_harness::{Cluster, Process, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, Process, TIMEOUT, run_async, wait_until};
 use serde_json::Value;
 
 use super::store::Store;
@@ -39,10 +39,10 @@ fn blank(members: usize) -> Store {
 /// Waits until the object store has its id, which it gets a moment after its first bucket or access key. A
 /// prune takes earlier runs for those of another cluster, and keeps the last of them.
 fn await_store_id(cluster: &Cluster) {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let plan =
-        || runtime.block_on(async { cluster.raw(0).call(BackupPlanRequest {}).await }).expect("a plan");
-    wait_until!(plan().settings.is_some_and(|it| it.store_id != 0), TIMEOUT, "the object store has no id");
+    run_async(async {
+        let plan = async || cluster.raw(0).call(BackupPlanRequest {}).await.expect("a plan");
+        wait_until!(plan().await.settings.is_some_and(|it| it.store_id != 0), TIMEOUT, "the store has no id");
+    });
 }
 
 /// Makes a backup in a folder under the cluster's home directory. Returns the folder, and the command's JSON
