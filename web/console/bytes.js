@@ -63,6 +63,28 @@ export function spell(bytes) {
 }
 
 /**
+ * The same for a text, which may contain invisible characters.
+ *
+ * @param {string} text
+ */
+export function spellText(text) {
+  return spell(fromText(text));
+}
+
+/**
+ * At most `length` bytes from the beginning. No character of UTF-8 is cut in two, so that a text stays a text.
+ *
+ * @param {Uint8Array} bytes
+ * @param {number} length
+ */
+export function truncate(bytes, length) {
+  const isContinuation = (/** @type {number} */ at) => ((bytes[at] ?? 0) & 0xc0) === 0x80;
+  let end = length;
+  while (end > Math.max(0, length - 3) && isContinuation(end)) end -= 1;
+  return bytes.subarray(0, end);
+}
+
+/**
  * In rows of sixteen, with spaces.
  *
  * @param {Uint8Array} bytes

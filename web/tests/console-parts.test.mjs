@@ -101,6 +101,13 @@ test("only what people can read is shown as text", () => {
   assert.equal(spell(Uint8Array.of(0xff, 0x41)), "\\xffA");
 });
 
+test("truncating cuts no character in two, and takes at most three bytes more from what is no text", () => {
+  const text = bytes.fromText("a😀é");
+  const cuts = [0, 1, 4, 5, 6, 7, 8].map((length) => bytes.toText(bytes.truncate(text, length)));
+  assert.deepEqual(cuts, ["", "a", "a", "a😀", "a😀", "a😀é", "a😀é"]);
+  assert.equal(bytes.truncate(new Uint8Array(20).fill(0x80), 10).length, 7);
+});
+
 test("prefixes end before the next key", () => {
   assert.deepEqual(bytes.prefixEnd(Uint8Array.of(1, 255)), Uint8Array.of(2));
   assert.equal(bytes.prefixEnd(Uint8Array.of(255)), null);

@@ -16,7 +16,7 @@ import { button, card, detail, loaded, pageLink, table } from "../views/parts.js
 const KEPT_MS = 24 * 3_600_000;
 
 const COUNTS = /** @type {const} */ (["partitions", "buckets", "connections", "rate"]);
-const KINDS = ["topic", "group", "transaction", "bucket", "keyspace", "cache"];
+const KINDS = ["topic", "group", "transaction", "bucket", "keyspace", "cache", "vhost"];
 
 /** @param {import('../services.js').Context} context @param {string} name empty for all applications */
 function createModel({ api, changed, console }, name) {

@@ -38,7 +38,7 @@ export const en = {
   },
 
   app: {
-    why: "An application is one identity for all four protocols, with its own data and quotas.",
+    why: "An application is one identity for all protocols, with its own data and quotas.",
     name: "Application",
     cache: "Memory of its cache (0 for none)",
     adopt: "Adopt what has its names",
@@ -87,7 +87,7 @@ export const en = {
 
   bin: {
     /** @param {string} time */
-    on: (time) => `Deleted keyspaces, topics, caches and applications can be restored for ${time}.`,
+    on: (time) => `Deleted keyspaces, topics, caches, virtual hosts and applications can be restored for ${time}.`,
     off: "The trash is off, so deletions are final. Only applications are kept, for 24 hours.",
     hours: "Hours for future deletions (0 for off)",
     set: "Set retention",
@@ -161,7 +161,7 @@ export const zh = {
   },
 
   app: {
-    why: "应用是四种协议共用的一个身份，拥有自己的数据和配额。",
+    why: "应用是所有协议共用的一个身份，拥有自己的数据和配额。",
     name: "应用",
     cache: "缓存内存（0 表示不创建）",
     adopt: "接管同名的现有资源",
@@ -204,7 +204,7 @@ export const zh = {
   },
 
   bin: {
-    on: (time) => `已删除的键空间、主题、缓存和应用可在 ${time}内恢复。`,
+    on: (time) => `已删除的键空间、主题、缓存、虚拟主机和应用可在 ${time}内恢复。`,
     off: "回收站已关闭，删除无法撤销。只有应用会保留 24 小时。",
     hours: "今后删除的保留小时数（0 表示关闭）",
     set: "设置保留期",

@@ -83,10 +83,11 @@ export const en = {
     /** @param {string} groups @param {string} why */
     impaired: (groups, why) => `Impaired, because ${why}: ${groups}.`,
     /** @param {number} count */
-    refusingCount: (count) => `Refusing requests: ${number.format(count)} of the keyspaces, buckets, shards and caches. The user root sees which.`,
+    refusingCount: (count) =>
+      `Refusing requests: ${number.format(count)} of the keyspaces, buckets, shards, caches and virtual hosts. The user root sees which.`,
     causes,
     /** @param {string} kind @param {string} name */
-    group: (kind, name) => `${kind} ${name}`,
+    group: (kind, name) => `${kind === "vhost" ? "virtual host" : kind} ${name}`,
     accessKeys: "the access keys of S3",
     /** @param {number} count */
     more: (count) => `${number.format(count)} more`,
@@ -110,9 +111,11 @@ export const en = {
     safer: (count, replicas) => `“quorate replicas ${replicas}” makes that ${count}.`,
     noLeader: "This member knows no leader: a majority is down or cut off from it. Nothing can be written, and nobody can log in.",
     /** @param {number} count */
-    stopped: (count) => `Unavailable: ${number.format(count)} of the keyspaces, buckets, shards and volumes. The user root sees which.`,
+    stopped: (count) =>
+      `Unavailable: ${number.format(count)} of the keyspaces, buckets, shards, caches, virtual hosts and volumes. The user root sees which.`,
     /** @param {number} count */
-    unknown: (count) => `Not known to serve: ${number.format(count)} of the keyspaces, buckets, shards and volumes.`,
+    unknown: (count) =>
+      `Not known to serve: ${number.format(count)} of the keyspaces, buckets, shards, caches, virtual hosts and volumes.`,
   },
 
   member: {

@@ -71,9 +71,9 @@ export const zh = {
     dropout: (name, why) => `${name} 已暂时退出：${why}。`,
     refusing: (groups, why) => `因${why}而拒绝请求：${groups}。`,
     impaired: (groups, why) => `因${why}而受到影响：${groups}。`,
-    refusingCount: (count) => `拒绝请求：${number.format(count)} 个键空间、存储桶、分片或缓存。root 用户可以看到是哪些。`,
+    refusingCount: (count) => `拒绝请求：${number.format(count)} 个键空间、存储桶、分片、缓存或虚拟主机。root 用户可以看到是哪些。`,
     causes,
-    group: (kind, name) => `${{ keyspace: "键空间", bucket: "存储桶", cache: "缓存" }[kind] ?? kind} ${name}`,
+    group: (kind, name) => `${{ keyspace: "键空间", bucket: "存储桶", cache: "缓存", vhost: "虚拟主机" }[kind] ?? kind} ${name}`,
     accessKeys: "S3 的访问密钥",
     more: (count) => `另外 ${number.format(count)} 个`,
     volumes: (count) => `${number.format(count)} 个对象卷`,
@@ -86,8 +86,8 @@ export const zh = {
     survives: (count) => (count === 0 ? "集群无法承受失去任何成员。" : `集群可以承受失去 ${count} 个成员。`),
     safer: (count, replicas) => `“quorate replicas ${replicas}”可将其提高到 ${count} 个。`,
     noLeader: "此成员不知道领导者：多数成员已停止或与它断开。无法写入，也无法登录。",
-    stopped: (count) => `不可用：${number.format(count)} 个键空间、存储桶、分片或卷。root 用户可以看到是哪些。`,
-    unknown: (count) => `无法确认是否可用：${number.format(count)} 个键空间、存储桶、分片或卷。`,
+    stopped: (count) => `不可用：${number.format(count)} 个键空间、存储桶、分片、缓存、虚拟主机或卷。root 用户可以看到是哪些。`,
+    unknown: (count) => `无法确认是否可用：${number.format(count)} 个键空间、存储桶、分片、缓存、虚拟主机或卷。`,
   },
 
   member: {

@@ -1,7 +1,7 @@
 // What several views are made of.
 
 import { UNANSWERED } from "../api.js";
-import { fromText, spell } from "../bytes.js";
+import { fromText, spell, spellText, truncate } from "../bytes.js";
 import { h } from "../dom.js";
 import { keyHash } from "../route.js";
 
@@ -9,6 +9,9 @@ import { keyHash } from "../route.js";
 
 /** Characters of a value that fit into a line. */
 const PREVIEW = 160;
+
+/** Bytes of a value that are shown when it is opened. */
+const VALUE_BYTES = 16_384;
 
 const UNITS = ["B", "kB", "MB", "GB", "TB"];
 
@@ -39,8 +42,22 @@ export function time({ locale }, milliseconds) {
 
 /** @param {Uint8Array} value */
 export function preview(value) {
-  const text = spell(value.subarray(0, PREVIEW)).slice(0, PREVIEW);
+  const text = spell(truncate(value, PREVIEW)).slice(0, PREVIEW);
   return value.length > PREVIEW || text.length === PREVIEW ? `${text}…` : text;
+}
+
+/**
+ * A value in one line. A longer one can be opened.
+ *
+ * @param {Uint8Array} value
+ * @param {number} length that of the whole value, if `value` is only its beginning
+ */
+export function expandable(value, length = value.length) {
+  const line = preview(value);
+  if (!line.endsWith("…")) return h("code", {}, line);
+  const shown = truncate(value, VALUE_BYTES);
+  const summary = h("summary", {}, h("code", {}, line), h("small.soft", {}, size(length)));
+  return h("details", {}, summary, h("pre.value", {}, spell(shown) + (shown.length < length ? "…" : "")));
 }
 
 /** @param {Uint8Array} key */
@@ -116,12 +133,13 @@ export function pageLink(page, name) {
  * The page of one item. Nothing that was typed there appears on the page of another.
  *
  * @param {Words} words
- * @param {{ page: string, title: string, name: string }} item with the page that lists it
+ * @param {{ page: string, title: string, parent?: string, name: string }} item with the page that lists it or its parent
  * @param {import('../dom.js').Child[]} children
  */
-export function detail(words, { page, title, name }, ...children) {
-  const crumbs = [h("a", { href: `#${page}` }, title), "›", h("span.key", {}, spell(fromText(name)))];
-  return h("div.stack", { key: name }, h("nav.crumbs", { "aria-label": words.path }, crumbs), children);
+export function detail(words, { page, title, parent = "", name }, ...children) {
+  const above = [h("a", { href: `#${page}` }, title), "›", parent !== "" && [pageLink(page, parent), "›"]];
+  const crumbs = h("nav.crumbs", { "aria-label": words.path }, above, h("span.key", {}, spellText(name)));
+  return h("div.stack", { key: `${parent}/${name}` }, crumbs, children);
 }
 
 /** @param {Words} words @param {number} milliseconds */

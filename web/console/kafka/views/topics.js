@@ -1,11 +1,11 @@
 // Topics and consumer groups, and one topic with its partitions and its newest records.
 
-import { fromText, spell } from "../../bytes.js";
+import { fromText } from "../../bytes.js";
 import { h } from "../../dom.js";
 import { createActions } from "../../models/action.js";
 import { keyHash } from "../../route.js";
 import { askDeletion, field, outcome, rowButton } from "../../views/form.js";
-import { button, card, detail, loaded, preview, problem, size, table } from "../../views/parts.js";
+import { button, card, detail, expandable, loaded, preview, problem, size, table } from "../../views/parts.js";
 import { Search } from "../models/search.js";
 import { Topics } from "../models/topics.js";
 import { OFFSET_FIELD, changeCard, createForm, partitionField, resetCard } from "./forms.js";
@@ -20,9 +20,6 @@ const ROWS = 200;
 
 /** Headers of a record, and offsets of a consumer group, that are shown. */
 const ITEMS = 50;
-
-/** Bytes of a value that are shown when it is opened. */
-const VALUE_BYTES = 16_384;
 
 /** @param {string} path @param {string | number} text */
 const link = (path, text) => h("a", { href: keyHash(fromText(path), "topics") }, text);
@@ -135,14 +132,6 @@ function moment({ locale }, milliseconds) {
   return date.toLocaleString(locale, { dateStyle: "medium", timeStyle: "medium" });
 }
 
-/** @param {Uint8Array} value */
-function valueOf(value) {
-  const line = preview(value);
-  if (!line.endsWith("…")) return h("code", {}, line);
-  const whole = spell(value.subarray(0, VALUE_BYTES)) + (value.length > VALUE_BYTES ? "…" : "");
-  return h("details", {}, h("summary", {}, h("code", {}, line), h("small.soft", {}, size(value.length))), h("pre.value", {}, whole));
-}
-
 /**
  * @param {Words} words
  * @param {import('../../models/lists.js').List<any>} list
@@ -198,7 +187,7 @@ function recordsTable(words, position, records) {
     key: `${partition}/${offset}`,
     cells: [
       partition === undefined ? String(offset) : `${partition} / ${offset}`,
-      ...[moment(words, timestamp), key ? h("code", {}, preview(key)) : none, value ? valueOf(value) : none],
+      ...[moment(words, timestamp), key ? h("code", {}, preview(key)) : none, value ? expandable(value) : none],
       h(
         "ul.plain",
         {},
