@@ -21,6 +21,7 @@ pub enum Share {
     /// The changes of all groups that no checkpoint has saved yet.
     UnsavedChanges,
     CacheBuffers,
+    AmqpBuffers,
 }
 
 impl MemoryLimit {
@@ -38,7 +39,7 @@ impl MemoryLimit {
             Share::KeyspaceResponses => 12,
             Share::KeyspaceRequests | Share::UnsavedChanges => 8,
             Share::KeyspaceStreams => 6,
-            Share::CacheBuffers => 5,
+            Share::CacheBuffers | Share::AmqpBuffers => 5,
             Share::WatchEvents => 3,
         })
     }

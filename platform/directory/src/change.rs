@@ -131,4 +131,10 @@ pub enum DirectoryChange {
     BackedUp {
         begun_ms: u64,
     },
+    /// Sets the replicas and the quota of a group that is not a cache. Requires level 7.
+    SetGroup {
+        id: u32,
+        replicas: u32,
+        quota_bytes: u64,
+    },
 }

@@ -19,11 +19,19 @@ pub enum GroupKind {
     Shard,
     /// A cache, which is served in Redis's protocol. Requires level 6.
     Cache,
+    /// A virtual host, which holds exchanges and queues, and is served in AMQP. Requires level 7.
+    VirtualHost,
 }
 
 impl GroupKind {
-    pub const ALL: [GroupKind; 5] =
-        [GroupKind::Keyspace, GroupKind::Bucket, GroupKind::Volume, GroupKind::Shard, GroupKind::Cache];
+    pub const ALL: [GroupKind; 6] = [
+        GroupKind::Keyspace,
+        GroupKind::Bucket,
+        GroupKind::Volume,
+        GroupKind::Shard,
+        GroupKind::Cache,
+        GroupKind::VirtualHost,
+    ];
 
     pub(super) fn prefix(self) -> &'static str {
         match self {
@@ -32,6 +40,7 @@ impl GroupKind {
             GroupKind::Volume => "volume/",
             GroupKind::Shard => "shard/",
             GroupKind::Cache => "cache/",
+            GroupKind::VirtualHost => "vhost/",
         }
     }
 
@@ -43,6 +52,7 @@ impl GroupKind {
             GroupKind::Volume => "volume",
             GroupKind::Shard => "shard",
             GroupKind::Cache => "cache",
+            GroupKind::VirtualHost => "vhost",
         }
     }
 
@@ -60,7 +70,11 @@ impl GroupKind {
     /// Returns true if members run a consensus group for a directory entry of this kind.
     pub fn has_consensus(self) -> bool {
         match self {
-            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Shard | GroupKind::Cache => true,
+            GroupKind::Keyspace
+            | GroupKind::Bucket
+            | GroupKind::Shard
+            | GroupKind::Cache
+            | GroupKind::VirtualHost => true,
             GroupKind::Volume => false,
         }
     }
@@ -69,14 +83,14 @@ impl GroupKind {
     pub fn owns_blobs(self) -> bool {
         match self {
             GroupKind::Bucket | GroupKind::Shard => true,
-            GroupKind::Keyspace | GroupKind::Volume | GroupKind::Cache => false,
+            GroupKind::Keyspace | GroupKind::Volume | GroupKind::Cache | GroupKind::VirtualHost => false,
         }
     }
 
     /// Returns true if the directory checks names of this kind as it does those of keyspaces.
     pub fn has_keyspace_name(self) -> bool {
         match self {
-            GroupKind::Keyspace | GroupKind::Cache => true,
+            GroupKind::Keyspace | GroupKind::Cache | GroupKind::VirtualHost => true,
             GroupKind::Bucket | GroupKind::Volume | GroupKind::Shard => false,
         }
     }
@@ -85,41 +99,32 @@ impl GroupKind {
     pub fn is_transactional(self) -> bool {
         match self {
             GroupKind::Keyspace | GroupKind::Shard => true,
-            GroupKind::Bucket | GroupKind::Volume | GroupKind::Cache => false,
+            GroupKind::Bucket | GroupKind::Volume | GroupKind::Cache | GroupKind::VirtualHost => false,
         }
     }
 
     /// Returns true if a replica holds all its data in memory. It is placed by the memory of members, and
     /// does not delay their readiness while it is loaded.
     pub fn is_in_memory(self) -> bool {
-        match self {
-            GroupKind::Cache => true,
-            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Volume | GroupKind::Shard => false,
-        }
+        self == GroupKind::Cache
     }
 
     /// Returns true if a replica mostly appends to its state, so a small page cache suffices.
     pub fn is_log_structured(self) -> bool {
         match self {
-            GroupKind::Shard | GroupKind::Cache => true,
+            GroupKind::Shard | GroupKind::Cache | GroupKind::VirtualHost => true,
             GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Volume => false,
         }
     }
 
     /// Returns true if a replica needs disk space that its member withholds for it.
     pub fn has_disk_reserve(self) -> bool {
-        match self {
-            GroupKind::Shard => true,
-            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Volume | GroupKind::Cache => false,
-        }
+        self == GroupKind::Shard
     }
 
     /// Returns true if a group hands out offsets, which it must not use again after it has lost entries.
     pub fn has_offsets(self) -> bool {
-        match self {
-            GroupKind::Shard => true,
-            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Volume | GroupKind::Cache => false,
-        }
+        self == GroupKind::Shard
     }
 }
 

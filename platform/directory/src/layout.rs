@@ -47,6 +47,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     23 => Trash(change),
     24 => Initialized,
     25 => BackedUp { begun_ms },
+    26 => SetGroup { id, replicas, quota_bytes },
     50 => Balancing(change),
     90 => Sharding(change),
     100 => Erasure(change),
@@ -66,6 +67,7 @@ layout!(enum GroupKind "group: unknown kind" {
     2 => Volume,
     3 => Shard,
     4 => Cache,
+    5 => VirtualHost,
 });
 
 /// A codec that writes nothing and decodes the default. It is for a field that was added at a later cluster

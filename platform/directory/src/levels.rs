@@ -153,3 +153,6 @@ pub const FIELD_EXPIRY: u32 = 7;
 
 /// The links of caches carry acknowledgements and reports of congestion.
 pub const CACHE_FLOW_CONTROL: u32 = 7;
+
+/// Virtual hosts exist, and members relay AMQP connections to each other.
+pub const VIRTUAL_HOSTS: u32 = 7;

@@ -261,9 +261,10 @@ impl Directory {
             DirectoryChange::CreateGroup { kind, name, settings, write_quorum, replicas } => {
                 self.create(*kind, name, settings, *write_quorum, founders(replicas, voters))?;
             }
-            DirectoryChange::SetReplicas { id, replicas } => {
-                let entry = self.keyspaces.values_mut().find(|entry| entry.id == *id);
-                entry.ok_or(Error::NotFound)?.settings.replicas = *replicas;
+            DirectoryChange::SetReplicas { id, replicas } => self.settings_mut(*id)?.replicas = *replicas,
+            &DirectoryChange::SetGroup { id, replicas, quota_bytes } => {
+                let settings = self.settings_mut(id)?;
+                *settings = GroupSettings { replicas, quota_bytes, ..*settings };
             }
             DirectoryChange::CreateCache { name, settings, cache, write_quorum, replicas } => {
                 self.create_cache(name, settings, *cache, *write_quorum, founders(replicas, voters))?;
@@ -301,6 +302,10 @@ impl Directory {
         self.forget_removed_trash();
         self.assign_positions();
         Ok(())
+    }
+
+    fn settings_mut(&mut self, id: u32) -> Result<&mut GroupSettings, Error> {
+        Ok(&mut self.keyspaces.values_mut().find(|entry| entry.id == id).ok_or(Error::NotFound)?.settings)
     }
 
     fn remove(&mut self, id: u32) -> Result<(), Error> {

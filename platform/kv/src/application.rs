@@ -5,7 +5,7 @@
 //!
 //! | kind | the application `shop` owns |
 //! |---|---|
-//! | keyspace, cache | `shop` |
+//! | keyspace, cache, virtual host | `shop` |
 //! | bucket, topic, consumer group, transactional id | `shop`, and names that begin with `shop-`, `shop.` or `shop_` |
 //!
 //! Secrets are stored readable, because S3's signatures cannot be verified otherwise.
@@ -41,16 +41,19 @@ pub enum Resource {
     /// A transactional id of Kafka.
     Transaction,
     Cache,
+    /// A virtual host of AMQP, with all its exchanges and queues.
+    VirtualHost,
 }
 
 impl Resource {
-    pub const ALL: [Resource; 6] = [
+    pub const ALL: [Resource; 7] = [
         Resource::Keyspace,
         Resource::Bucket,
         Resource::Topic,
         Resource::Group,
         Resource::Transaction,
         Resource::Cache,
+        Resource::VirtualHost,
     ];
 
     pub fn noun(self) -> &'static str {
@@ -61,6 +64,7 @@ impl Resource {
             Resource::Group => "group",
             Resource::Transaction => "transaction",
             Resource::Cache => "cache",
+            Resource::VirtualHost => "vhost",
         }
     }
 
@@ -70,6 +74,7 @@ impl Resource {
             Resource::Keyspace => Some(GroupKind::Keyspace),
             Resource::Bucket => Some(GroupKind::Bucket),
             Resource::Cache => Some(GroupKind::Cache),
+            Resource::VirtualHost => Some(GroupKind::VirtualHost),
             Resource::Topic | Resource::Group | Resource::Transaction => None,
         }
     }
@@ -77,7 +82,7 @@ impl Resource {
     /// Returns true if an application of this name owns the resource `name`.
     pub fn is_owned_by(self, application: &str, name: &str) -> bool {
         name.strip_prefix(application).is_some_and(|rest| match self {
-            Resource::Keyspace | Resource::Cache => rest.is_empty(),
+            Resource::Keyspace | Resource::Cache | Resource::VirtualHost => rest.is_empty(),
             Resource::Bucket | Resource::Topic | Resource::Group | Resource::Transaction => {
                 rest.is_empty() || rest.starts_with(SEPARATORS)
             }
@@ -123,7 +128,7 @@ impl Grant {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credential {
-    /// The user name in etcd, Kafka and Redis, and the id of the access key in S3: `app.NAME.RANDOM`. It
+    /// The user name in etcd, Kafka, Redis and AMQP, and the id of the access key in S3: `app.NAME.RANDOM`. It
     /// never gets another secret, so a session is valid for as long as its login exists.
     pub login: String,
     pub secret: Secret,

@@ -274,6 +274,11 @@ impl Command {
             Command::Member(MemberChange::Voters { .. } | MemberChange::Policy(_)) => {
                 crate::levels::OBSERVERS
             }
+            Command::Keyspace(
+                DirectoryChange::CreateAll { kind: GroupKind::VirtualHost, .. }
+                | DirectoryChange::CreateGroup { kind: GroupKind::VirtualHost, .. }
+                | DirectoryChange::SetGroup { .. },
+            ) => crate::levels::VIRTUAL_HOSTS,
             Command::Keyspace(DirectoryChange::CreateAll {
                 kind: GroupKind::Shard | GroupKind::Cache,
                 ..

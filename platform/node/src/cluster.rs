@@ -6,6 +6,7 @@
 
 mod announcement;
 pub(crate) mod detection;
+pub mod export;
 mod history;
 mod levels;
 mod members;

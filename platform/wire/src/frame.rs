@@ -51,14 +51,28 @@ pub enum Kind {
     FileTunnel = 9,
     /// The rest of the connection carries the sessions of many clients, in order. Needs cluster level 6.
     SessionTunnel = 10,
+    /// The rest of the connection carries whole connections of clients, as streams of HTTP/2. Needs cluster level 7.
+    StreamTunnel = 11,
 }
 
 impl Kind {
     fn from_byte(byte: u8) -> Option<Kind> {
         use Kind::*;
-        [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel, FileTunnel, SessionTunnel]
-            .into_iter()
-            .find(|kind| *kind as u8 == byte)
+        [
+            Hello,
+            Message,
+            SnapshotChunk,
+            Request,
+            Response,
+            Ping,
+            Pong,
+            Tunnel,
+            FileTunnel,
+            SessionTunnel,
+            StreamTunnel,
+        ]
+        .into_iter()
+        .find(|kind| *kind as u8 == byte)
     }
 }
 

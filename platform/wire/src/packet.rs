@@ -9,6 +9,7 @@
 //! | `Tunnel` | member → member | the last packet on its connection: the receiver answers with one byte, and then both sides switch to HTTP/2 |
 //! | `FileTunnel` | member → member | the same, but `Request` and `Response` frames of RPCs follow |
 //! | `SessionTunnel` | member → member | the same, but `Message` frames of clients' sessions follow |
+//! | `StreamTunnel` | member → member | like `Tunnel`, but each stream is a client's whole connection |
 //!
 //! The body of a `Message` or a `Request` is the rest of the payload. The host passes the body on to its
 //! recipient without decoding it. A request that this release does not know is answered with
@@ -63,6 +64,7 @@ pub enum Packet {
     Tunnel,
     FileTunnel,
     SessionTunnel,
+    StreamTunnel,
 }
 
 /// Encodes a consensus core's message as a frame, in place and without an intermediate buffer.
@@ -122,6 +124,7 @@ impl Packet {
             Packet::Tunnel => (Kind::Tunnel, None),
             Packet::FileTunnel => (Kind::FileTunnel, None),
             Packet::SessionTunnel => (Kind::SessionTunnel, None),
+            Packet::StreamTunnel => (Kind::StreamTunnel, None),
         };
         let mut segments = out.into_segments();
         segments.extend(body.filter(|body| !body.is_empty()).cloned());
@@ -161,6 +164,7 @@ impl Packet {
             Kind::Tunnel => Packet::Tunnel,
             Kind::FileTunnel => Packet::FileTunnel,
             Kind::SessionTunnel => Packet::SessionTunnel,
+            Kind::StreamTunnel => Packet::StreamTunnel,
         };
         match input.remaining() {
             0 => Ok(packet),

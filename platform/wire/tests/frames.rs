@@ -459,6 +459,7 @@ fn an_encoding_never_changes() {
     encodings::check("tests/encodings/packets-level-3.txt", &frames, samples(older));
     encodings::check("tests/encodings/packets-level-5.txt", &frames, [Packet::FileTunnel]);
     encodings::check("tests/encodings/packets-level-6.txt", &frames, [Packet::SessionTunnel]);
+    encodings::check("tests/encodings/packets-level-7.txt", &frames, [Packet::StreamTunnel]);
     let hellos = Form {
         kind: variant,
         encode: |hello: &Hello| hello.to_frame().concat().into(),

@@ -11,6 +11,7 @@ pub static REGISTRY: Registry = Registry::new(&[
     &quorate_s3_admin::REGISTRATION,
     &quorate_kafka_admin::REGISTRATION,
     &quorate_redis_admin::REGISTRATION,
+    &quorate_amqp_admin::REGISTRATION,
     &quorate_operations::REGISTRATION,
 ]);
 

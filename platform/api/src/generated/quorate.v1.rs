@@ -616,6 +616,262 @@ pub struct NodeSetResponse {
     #[prost(message, optional, tag = "1")]
     pub node: ::core::option::Option<Node>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostSettings {
+    /// The size of all messages at which publishers are blocked. 0 for the members' `--quota-backend-bytes`.
+    #[prost(uint64, tag = "1")]
+    pub quota_bytes: u64,
+    /// How many members have a replica. 0 for the cluster's number.
+    #[prost(uint32, tag = "2")]
+    pub replicas: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostUsage {
+    #[prost(uint64, tag = "1")]
+    pub queues: u64,
+    /// A message that several queues have counts once.
+    #[prost(uint64, tag = "2")]
+    pub messages: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub connections: u64,
+    #[prost(uint64, tag = "5")]
+    pub consumers: u64,
+    /// Why publishers are blocked; empty if they are not.
+    #[prost(string, tag = "6")]
+    pub blocked: ::prost::alloc::string::String,
+    /// A restore has begun and not ended, so clients are refused.
+    #[prost(bool, tag = "7")]
+    pub restoring: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHost {
+    /// The virtual host that clients of AMQP call `/` has the name `default`. Every request accepts both.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<VirtualHostSettings>,
+    /// The members that are assigned a replica.
+    #[prost(uint64, repeated, tag = "3")]
+    pub replicas: ::prost::alloc::vec::Vec<u64>,
+    /// Absent if it was not asked for, or if no replica has answered.
+    #[prost(message, optional, tag = "4")]
+    pub usage: ::core::option::Option<VirtualHostUsage>,
+    /// Where the member that was asked serves the virtual host, such as `amqp://host:5672/shop`.
+    #[prost(string, repeated, tag = "5")]
+    pub urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostCreateRequest {
+    /// A DNS label: at most 63 lower-case letters, digits and hyphens, with no hyphen at either end.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<VirtualHostSettings>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostCreateResponse {
+    #[prost(message, optional, tag = "1")]
+    pub virtual_host: ::core::option::Option<VirtualHost>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostListRequest {
+    /// Asks a replica of each virtual host for its usage.
+    #[prost(bool, tag = "1")]
+    pub usage: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VirtualHostListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub virtual_hosts: ::prost::alloc::vec::Vec<VirtualHost>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostSetRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<VirtualHostSettings>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostSetResponse {
+    #[prost(message, optional, tag = "1")]
+    pub virtual_host: ::core::option::Option<VirtualHost>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostDeleteRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostDeleteResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostSaveRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// `next` of the part before; empty for the first.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub from: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostSaveResponse {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+    /// Empty after the last part.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub next: ::prost::bytes::Bytes,
+}
+/// All fields but `data` are read from the first message only.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostRestoreRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Identifies the saved content, so that only the same restore is repeated. At most 32 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub origin: ::prost::bytes::Bytes,
+    /// The size of all `data`.
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VirtualHostRestoreResponse {}
+/// A field of an AMQP table, for people to read.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueField {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Queue {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The messages that wait for a consumer.
+    #[prost(uint64, tag = "2")]
+    pub ready: u64,
+    /// The messages that are delivered and not yet acknowledged.
+    #[prost(uint64, tag = "3")]
+    pub unacknowledged: u64,
+    #[prost(uint64, tag = "4")]
+    pub consumers: u64,
+    /// As it was declared. Every queue is replicated and survives a restart.
+    #[prost(bool, tag = "5")]
+    pub durable: bool,
+    #[prost(bool, tag = "6")]
+    pub exclusive: bool,
+    #[prost(bool, tag = "7")]
+    pub auto_delete: bool,
+    #[prost(message, repeated, tag = "8")]
+    pub arguments: ::prost::alloc::vec::Vec<QueueField>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueBinding {
+    #[prost(string, tag = "1")]
+    pub exchange: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub routing_key: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub arguments: ::prost::alloc::vec::Vec<QueueField>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueMessage {
+    #[prost(string, tag = "1")]
+    pub exchange: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub routing_key: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub headers: ::prost::alloc::vec::Vec<QueueField>,
+    /// The first 64 KiB.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub body: ::prost::bytes::Bytes,
+    /// The size of the whole body.
+    #[prost(uint64, tag = "5")]
+    pub size: u64,
+    #[prost(bool, tag = "6")]
+    pub redelivered: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueListRequest {
+    #[prost(string, tag = "1")]
+    pub virtual_host: ::prost::alloc::string::String,
+    /// The page begins after this name.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<Queue>,
+    /// There are queues after the last of this page.
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueGetRequest {
+    #[prost(string, tag = "1")]
+    pub virtual_host: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of messages to return; at most 100. Fewer are returned if they are large.
+    #[prost(uint32, tag = "3")]
+    pub messages: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueGetResponse {
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+    /// At most 1,000.
+    #[prost(message, repeated, tag = "2")]
+    pub bindings: ::prost::alloc::vec::Vec<QueueBinding>,
+    #[prost(message, repeated, tag = "3")]
+    pub messages: ::prost::alloc::vec::Vec<QueueMessage>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueuePublishRequest {
+    #[prost(string, tag = "1")]
+    pub virtual_host: ::prost::alloc::string::String,
+    /// Empty for the default exchange, which routes to the queue that the routing key names.
+    #[prost(string, tag = "2")]
+    pub exchange: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub routing_key: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "4")]
+    pub headers: ::prost::alloc::vec::Vec<QueueField>,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub body: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePublishResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePurgeRequest {
+    #[prost(string, tag = "1")]
+    pub virtual_host: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePurgeResponse {
+    #[prost(uint64, tag = "1")]
+    pub messages: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueDeleteRequest {
+    #[prost(string, tag = "1")]
+    pub virtual_host: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Also deletes a queue that has ready messages or consumers.
+    #[prost(bool, tag = "3")]
+    pub force: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueDeleteResponse {
+    #[prost(uint64, tag = "1")]
+    pub messages: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRecordRequest {
     #[prost(string, tag = "1")]
@@ -664,7 +920,7 @@ pub struct SavedSettings {
 pub struct SavedGroup {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    #[prost(oneof = "saved_group::Kind", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "saved_group::Kind", tags = "2, 3, 4, 5, 6")]
     pub kind: ::core::option::Option<saved_group::Kind>,
 }
 /// Nested message and enum types in `SavedGroup`.
@@ -679,6 +935,8 @@ pub mod saved_group {
         Topic(super::SavedTopic),
         #[prost(message, tag = "5")]
         Cache(super::CacheSettings),
+        #[prost(message, tag = "6")]
+        VirtualHost(super::VirtualHostSettings),
     }
 }
 /// A bucket's settings in the directory.
@@ -3226,6 +3484,69 @@ pub mod keyspaces_server {
         }
     }
 }
+/// The calls on virtual hosts need the role `root`, except for the list. The calls on queues need the same privilege as the
+/// corresponding method of AMQP.
+pub mod queues_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Queues";
+
+    rpc!(Unary, "/quorate.v1.Queues/VirtualHostCreate", VirtualHostCreateRequest => VirtualHostCreateResponse);
+    rpc!(Unary, "/quorate.v1.Queues/VirtualHostList", VirtualHostListRequest => VirtualHostListResponse);
+    rpc!(Unary, "/quorate.v1.Queues/VirtualHostSet", VirtualHostSetRequest => VirtualHostSetResponse);
+    rpc!(Unary, "/quorate.v1.Queues/VirtualHostDelete", VirtualHostDeleteRequest => VirtualHostDeleteResponse);
+    rpc!(Unary, "/quorate.v1.Queues/VirtualHostSave", VirtualHostSaveRequest => VirtualHostSaveResponse);
+    rpc!(Bidirectional, "/quorate.v1.Queues/VirtualHostRestore", VirtualHostRestoreRequest => VirtualHostRestoreResponse);
+    rpc!(Unary, "/quorate.v1.Queues/QueueList", QueueListRequest => QueueListResponse);
+    rpc!(Unary, "/quorate.v1.Queues/QueueGet", QueueGetRequest => QueueGetResponse);
+    rpc!(Unary, "/quorate.v1.Queues/QueuePublish", QueuePublishRequest => QueuePublishResponse);
+    rpc!(Unary, "/quorate.v1.Queues/QueuePurge", QueuePurgeRequest => QueuePurgeResponse);
+    rpc!(Unary, "/quorate.v1.Queues/QueueDelete", QueueDeleteRequest => QueueDeleteResponse);
+
+    #[tonic::async_trait]
+    pub trait Queues: Send + Sync + 'static {
+        async fn virtual_host_create(&self, request: Request<VirtualHostCreateRequest>) -> RpcResult<VirtualHostCreateResponse>;
+        /// Lists the virtual hosts that the caller may use, ordered by name.
+        async fn virtual_host_list(&self, request: Request<VirtualHostListRequest>) -> RpcResult<VirtualHostListResponse>;
+        /// Replaces all settings.
+        async fn virtual_host_set(&self, request: Request<VirtualHostSetRequest>) -> RpcResult<VirtualHostSetResponse>;
+        /// Moves the virtual host to the trash, or deletes it for good if the trash is off.
+        async fn virtual_host_delete(&self, request: Request<VirtualHostDeleteRequest>) -> RpcResult<VirtualHostDeleteResponse>;
+        /// The next part of the virtual host's content, with all that was committed before the call for the first part.
+        /// After an error, or a pause of a minute, begin anew.
+        async fn virtual_host_save(&self, request: Request<VirtualHostSaveRequest>) -> RpcResult<VirtualHostSaveResponse>;
+        type VirtualHostRestoreStream: ResponseStream<VirtualHostRestoreResponse>;
+        /// Fills an empty virtual host with saved content, and answers once, at the end. Repeating it completes the restore.
+        async fn virtual_host_restore(&self, request: Request<Streaming<VirtualHostRestoreRequest>>) -> RpcResult<Self::VirtualHostRestoreStream>;
+        /// The next page of queues, ordered by name.
+        async fn queue_list(&self, request: Request<QueueListRequest>) -> RpcResult<QueueListResponse>;
+        /// One queue, with its bindings and its first ready messages. These are not delivered, and keep their places.
+        async fn queue_get(&self, request: Request<QueueGetRequest>) -> RpcResult<QueueGetResponse>;
+        /// Publishes one message, and answers when it is committed. Fails if no queue takes it.
+        async fn queue_publish(&self, request: Request<QueuePublishRequest>) -> RpcResult<QueuePublishResponse>;
+        /// Discards the ready messages.
+        async fn queue_purge(&self, request: Request<QueuePurgeRequest>) -> RpcResult<QueuePurgeResponse>;
+        async fn queue_delete(&self, request: Request<QueueDeleteRequest>) -> RpcResult<QueueDeleteResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Queues>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "VirtualHostCreate" => call.unary(|request| async move { service.virtual_host_create(request).await }),
+            "VirtualHostList" => call.unary(|request| async move { service.virtual_host_list(request).await }),
+            "VirtualHostSet" => call.unary(|request| async move { service.virtual_host_set(request).await }),
+            "VirtualHostDelete" => call.unary(|request| async move { service.virtual_host_delete(request).await }),
+            "VirtualHostSave" => call.unary(|request| async move { service.virtual_host_save(request).await }),
+            "VirtualHostRestore" => call.bidirectional(|request| async move { service.virtual_host_restore(request).await }),
+            "QueueList" => call.unary(|request| async move { service.queue_list(request).await }),
+            "QueueGet" => call.unary(|request| async move { service.queue_get(request).await }),
+            "QueuePublish" => call.unary(|request| async move { service.queue_publish(request).await }),
+            "QueuePurge" => call.unary(|request| async move { service.queue_purge(request).await }),
+            "QueueDelete" => call.unary(|request| async move { service.queue_delete(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
 pub mod backups_server {
     use super::*;
     use crate::rpc::*;
@@ -3253,7 +3574,7 @@ pub mod backups_server {
 
     #[tonic::async_trait]
     pub trait Backups: Send + Sync + 'static {
-        /// The cluster's settings, its keyspaces, buckets and caches.
+        /// The cluster's settings, its keyspaces, buckets, caches and virtual hosts.
         async fn backup_plan(&self, request: Request<BackupPlanRequest>) -> RpcResult<BackupPlanResponse>;
         async fn settings_restore(&self, request: Request<SettingsRestoreRequest>) -> RpcResult<SettingsRestoreResponse>;
         /// Reports a finished run, for the status and the event log. Below level 7 it is only logged.

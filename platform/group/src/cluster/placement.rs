@@ -62,7 +62,9 @@ fn factor() -> Factor {
 fn evenness(kind: GroupKind) -> Evenness {
     match kind {
         GroupKind::Volume | GroupKind::Shard => Evenness::Equal,
-        GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Cache => Evenness::Bounded(factor()),
+        GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Cache | GroupKind::VirtualHost => {
+            Evenness::Bounded(factor())
+        }
     }
 }
 

@@ -20,6 +20,7 @@ use quorate_queues::{Action, Message, MessageId, Reply};
 
 use crate::handshake::Settings;
 use crate::multiplexer::Event;
+use crate::rights::Rights;
 use assembly::Assembly;
 pub use assembly::MAX_MESSAGE_BYTES;
 use outbox::{Deliveries, Outbox};
@@ -55,6 +56,8 @@ enum Phase {
 #[derive(Debug)]
 pub struct Connection {
     settings: Settings,
+    /// `None` allows everything.
+    rights: Option<Rights>,
     phase: Phase,
     assembly: Assembly,
     actions: Vec<Action>,
@@ -82,6 +85,7 @@ impl Connection {
     pub fn new(settings: Settings, now_ms: u64) -> Self {
         let mut connection = Connection {
             settings,
+            rights: None,
             phase: Phase::Running,
             assembly: Assembly::default(),
             actions: Vec::new(),
@@ -99,6 +103,11 @@ impl Connection {
         };
         connection.submit(Action::Connect { wants_cancel: settings.wants_cancel });
         connection
+    }
+
+    /// Checks all further actions against these rights.
+    pub fn restrict(&mut self, rights: Rights) {
+        self.rights = Some(rights);
     }
 
     /// While this is false, the host must not read the socket. When it becomes true, the host must call
@@ -119,7 +128,12 @@ impl Connection {
     /// Returns the memory of unfinished messages, pending actions, unwritten replies, and the body that is
     /// being written.
     pub fn buffered_bytes(&self) -> usize {
-        self.assembly.bytes() + self.pending_weight + self.outbox.reply_bytes() + self.outbox.body_bytes()
+        self.incoming_bytes() + self.outbox.reply_bytes() + self.outbox.body_bytes()
+    }
+
+    /// Returns the part of [`buffered_bytes`](Self::buffered_bytes) that the client has sent.
+    pub fn incoming_bytes(&self) -> usize {
+        self.assembly.bytes() + self.pending_weight
     }
 
     /// Notes that bytes have arrived, even if they do not complete a frame.
@@ -257,6 +271,9 @@ impl Connection {
         }
         let is_publish = matches!(frame, Frame::Method(Method::BasicPublish(_)));
         let action = self.assembly.push(channel, frame)?;
+        if let (Some(rights), Some(action)) = (&self.rights, &action) {
+            rights.check(action)?;
+        }
         if let Some(reason) = self.block_reason.clone().filter(|_| is_publish) {
             self.is_blocked = true;
             self.notify(ConnectionBlocked { reason }.into());

@@ -12,6 +12,8 @@ use quorate_amqp_wire::method::{
     ConnectionCloseOk, ConnectionOpen, ConnectionStart, ConnectionStartOk, ConnectionTune, ConnectionTuneOk,
 };
 use quorate_amqp_wire::{Exception, Frame, Method, ReplyCode, ShortString, Table, Value};
+use quorate_protocol::layout;
+use quorate_queues::short;
 
 /// The host must close a socket whose handshake takes longer.
 pub const HANDSHAKE_TIMEOUT_MS: u64 = 10_000;
@@ -76,6 +78,8 @@ pub struct Settings {
     pub(crate) wants_blocked: bool,
 }
 
+layout!(struct Settings { channel_max in short, frame_max, heartbeat_s in short; flags wants_cancel, wants_blocked });
+
 /// What the host must do next, after it has written the output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -103,7 +107,8 @@ enum Awaited {
 
 #[derive(Debug)]
 pub struct Handshake {
-    start: Method,
+    start: ConnectionStart,
+    certificate_name: Option<String>,
     awaited: Awaited,
     mechanism: ShortString,
     settings: Settings,
@@ -126,11 +131,23 @@ impl Handshake {
             locales: Bytes::from_static(b"en_US"),
         };
         Handshake {
-            start: start.into(),
+            start,
+            certificate_name: None,
             awaited: Awaited::ProtocolHeader,
             mechanism: ShortString::default(),
             settings: Settings { frame_max: LOGIN_FRAME_MAX, ..Settings::default() },
         }
+    }
+
+    /// Offers the mechanism EXTERNAL, which logs in as the user that the client's certificate names.
+    pub fn offer_certificate(&mut self, name: String) {
+        self.start.mechanisms = Bytes::from_static(b"PLAIN AMQPLAIN EXTERNAL");
+        self.certificate_name = Some(name);
+    }
+
+    /// Returns true if the user of [`Step::Login`] is that of the certificate, and so needs no password.
+    pub fn uses_certificate(&self) -> bool {
+        &*self.mechanism == "EXTERNAL"
     }
 
     /// Consumes input up to the next step, and appends the answers to `out`.
@@ -167,6 +184,11 @@ impl Handshake {
         self.fail(Exception::new(ReplyCode::NotAllowed, why).caused_by(ConnectionOpen::ID), out);
     }
 
+    /// Refuses a client that may try again, or try another member.
+    pub fn refuse_for_now(&mut self, why: impl Display, out: &mut Vec<u8>) {
+        self.fail(Exception::new(ReplyCode::InternalError, why), out);
+    }
+
     fn fail(&mut self, exception: Exception, out: &mut Vec<u8>) {
         self.awaited = Awaited::Nothing;
         frame::put_method(out, 0, &exception.connection_close());
@@ -177,7 +199,7 @@ impl Handshake {
         let Some(header) = input.first_chunk() else { return Some(Step::Read) };
         if [PROTOCOL_HEADER, OLD_PROTOCOL_HEADER].contains(header) {
             input.advance(PROTOCOL_HEADER.len());
-            frame::put_method(out, 0, &self.start);
+            frame::put_method(out, 0, &self.start.clone().into());
             self.awaited = Awaited::StartOk;
         } else {
             out.extend_from_slice(&PROTOCOL_HEADER);
@@ -202,7 +224,7 @@ impl Handshake {
     fn take_method(&mut self, method: Method, out: &mut Vec<u8>) -> Result<Option<Step>, Exception> {
         match (self.awaited, method) {
             (Awaited::StartOk, Method::ConnectionStartOk(start)) => {
-                let credentials = credentials(&start)?;
+                let credentials = credentials(&start, self.certificate_name.as_deref())?;
                 self.settings.wants_cancel = has_capability(&start, "consumer_cancel_notify");
                 self.settings.wants_blocked = has_capability(&start, "connection.blocked");
                 self.mechanism = start.mechanism;
@@ -240,11 +262,14 @@ fn has_capability(start: &ConnectionStartOk, name: &str) -> bool {
     capabilities.get(name) == Some(Value::Bool(true))
 }
 
-fn credentials(start: &ConnectionStartOk) -> Result<Credentials, Exception> {
+fn credentials(start: &ConnectionStartOk, certificate_name: Option<&str>) -> Result<Credentials, Exception> {
     let mechanism = &*start.mechanism;
     let found = match mechanism {
         "PLAIN" => plain(&start.response),
         "AMQPLAIN" => amqplain(&start.response),
+        "EXTERNAL" if certificate_name.is_some() => {
+            certificate_name.map(|user| Credentials { user: user.into(), password: Vec::new() })
+        }
         _ => {
             let why = format_args!("unknown authentication mechanism '{mechanism}'");
             return Err(Exception::new(ReplyCode::CommandInvalid, why));

@@ -16,7 +16,9 @@ extern crate alloc;
 mod connection;
 mod handshake;
 mod multiplexer;
+mod rights;
 
 pub use connection::{CLOSE_TIMEOUT_MS, Connection, MAX_MESSAGE_BYTES};
 pub use handshake::{Credentials, HANDSHAKE_TIMEOUT_MS, Handshake, Identity, Settings, Step};
 pub use multiplexer::{ConnectionKey, Event, Multiplexer};
+pub use rights::Rights;

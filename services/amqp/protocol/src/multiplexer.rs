@@ -71,6 +71,7 @@ impl Multiplexer {
         let (number, event) = match output {
             Output::Reply { connection, channel, reply } => (connection, Event::Reply { channel, reply }),
             Output::Executed { connection, weight } => (connection, Event::Executed { weight }),
+            Output::Imported { .. } => return None,
             Output::Feed(feed) => {
                 self.sender.on_applied(&feed);
                 return None;

@@ -5,11 +5,14 @@ use quorate_amqp_wire::{Exception, Method, Properties, ShortString};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
+use crate::state::transfer::ImportStep;
+
 /// What an action weighs besides its variable parts.
 const ACTION_OVERHEAD_BYTES: usize = 128;
 
 /// The first byte of [`Entry::Continue`]. The entries of feeds begin with lower ones.
 const CONTINUE_TAG: u8 = 128;
+const IMPORT_TAG: u8 = 192;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
@@ -17,6 +20,8 @@ pub enum Entry {
     Feed(quorate_feed::Entry<Command>),
     /// The leader's entry, which executes deferred commands. Like every entry, it also continues the cleanup.
     Continue,
+    /// A step of a restore, with the member that has proposed it and that member's number for the request.
+    Import { member: u64, request: u64, step: ImportStep },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +93,7 @@ impl Encode for Entry {
         match self {
             Entry::Feed(entry) => entry.encode(out),
             Entry::Continue => out.u8(CONTINUE_TAG),
+            Entry::Import { member, request, step } => (IMPORT_TAG, (member, (request, step))).encode(out),
         }
     }
 }
@@ -96,6 +102,10 @@ impl Decode for Entry {
     fn decode(input: &mut Reader) -> Result<Self, Malformed> {
         match input.peek() {
             Some(CONTINUE_TAG) => input.u8().map(|_| Entry::Continue),
+            Some(IMPORT_TAG) => {
+                let (_, (member, (request, step))): (u8, _) = Decode::decode(input)?;
+                Ok(Entry::Import { member, request, step })
+            }
             _ => Decode::decode(input).map(Entry::Feed),
         }
     }
@@ -113,7 +123,7 @@ layout!(enum Action "virtual host: action" {
 layout!(struct Message { exchange, routing_key, properties, body });
 
 /// The layout of a `u16`.
-pub(crate) mod short {
+pub mod short {
     use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
     pub fn encode(number: &u16, out: &mut Writer) {

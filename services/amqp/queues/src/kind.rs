@@ -69,7 +69,14 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
         }
         let replies =
             Replies { virtual_host: &self.name, member: self.member, outputs: &mut context.outputs };
-        state.apply(index, entry, replies);
+        if let Entry::Import { member, request, step } = entry {
+            let outcome = state.import(index, step, replies);
+            context
+                .outputs
+                .extend((member == self.member.0).then_some(Output::Imported { request, outcome }));
+        } else {
+            state.apply(index, entry, replies);
+        }
         self.propose_to_continue(state, context);
     }
 

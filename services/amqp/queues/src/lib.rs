@@ -20,7 +20,9 @@ mod matching;
 mod output;
 mod state;
 
-pub use command::{Action, Command, Entry, Message};
+pub use command::{Action, Command, Entry, Message, short};
 pub use kind::{Report, VirtualHostKind};
 pub use output::{Delivery, MessageId, Output, Reply, Request};
+pub use state::inspection::{BindingSummary, Census, QueueSummary};
+pub use state::transfer::{Export, ImportOutcome, ImportStep, SavedRecord};
 pub use state::{Usage, VirtualHost};

@@ -6,6 +6,7 @@ use quorate_feed::Feed;
 use quorate_protocol::layout;
 
 use crate::command::Message;
+use crate::state::transfer::ImportOutcome;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
@@ -20,6 +21,8 @@ pub enum Output {
     Executed { connection: u64, weight: usize },
     /// An entry of the member's feed has been applied. This follows the entry's replies.
     Feed(Feed),
+    /// The outcome of an [`Entry::Import`](crate::Entry::Import) that this member has proposed.
+    Imported { request: u64, outcome: ImportOutcome },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

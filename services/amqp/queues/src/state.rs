@@ -10,10 +10,12 @@
 //! | [`clients`] | connections, channels and consumers |
 //! | [`lists`], [`messages`] | references to messages, and the messages |
 //! | [`execution`], [`backlog`] | the commands, and those that wait for a later entry |
+//! | [`inspection`], [`transfer`] | what operators see; backup and restore |
 
 mod backlog;
 mod clients;
 mod execution;
+pub mod inspection;
 mod keys;
 mod lists;
 mod messages;
@@ -21,6 +23,7 @@ mod records;
 mod restore;
 mod routing;
 mod topology;
+pub mod transfer;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -42,6 +45,7 @@ use lists::Lists;
 use messages::Messages;
 use records::Writes;
 use topology::Topology;
+use transfer::Import;
 
 /// A virtual host needs no history. Its store is compacted when it has this many revisions, or when about
 /// `COMPACTION_BYTES` are obsolete. A message that is compacted before the next checkpoint never reaches the
@@ -65,6 +69,7 @@ struct Content {
     lists: Lists,
     messages: Messages,
     backlog: Backlog,
+    import: Option<Import>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -139,6 +144,9 @@ impl<S: Storage> VirtualHost<S> {
     }
 
     pub(crate) fn apply(&mut self, index: u64, entry: Entry, replies: Replies) {
+        if self.is_restoring() {
+            return;
+        }
         let Some(mut writes) = Execution::new(&mut self.content, replies).run(entry) else { return };
         let Content { counters, topology, clients, lists, messages, backlog, .. } = &mut self.content;
         topology.flush(&mut writes);

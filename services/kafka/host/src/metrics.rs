@@ -6,7 +6,7 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use quorate_kafka::CallCounts;
 use quorate_kv::GroupKind;
 use quorate_node::Cluster;
-use quorate_node::metrics::family::{Family, Value, one};
+use quorate_node::metrics::family::{Family, Value, label, one};
 use quorate_streams::{Answer, CATALOG, Query, Streams};
 
 use crate::shard::ShardReplica;
@@ -89,14 +89,4 @@ pub fn of_usage(usage: &Usage) -> [Family; 3] {
             samples: lags.collect(),
         },
     ]
-}
-
-/// A client chooses the name of its consumer group freely. Any character that could end a metric's label or a
-/// line is percent-encoded.
-fn label(name: &str) -> String {
-    let encode = |character: char| match character {
-        '"' | '\\' | '%' | '\0'..='\x1f' => format!("%{:02X}", u32::from(character)),
-        _ => character.to_string(),
-    };
-    name.chars().map(encode).collect()
 }

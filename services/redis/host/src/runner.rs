@@ -12,8 +12,8 @@ mod driver;
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -47,7 +47,6 @@ const FOLLOWER_PAUSE: Duration = Duration::from_millis(5);
 
 pub struct Runner {
     pub inbox: Arc<Inbox>,
-    pub journal: Weak<JournalHost>,
     /// Why the replica cannot load its table, if that is so.
     pub damage: Mutex<Option<String>>,
     /// `None` once the replica has stopped.
@@ -63,7 +62,6 @@ impl Runner {
     pub fn new(shared: &Arc<Shared>, route: &Arc<Route>, journal: &Arc<JournalHost>) -> Arc<Runner> {
         Arc::new_cyclic(|runner| Runner {
             inbox: Arc::clone(&journal.inbox),
-            journal: Arc::downgrade(journal),
             damage: Mutex::default(),
             driver: Mutex::new(Some(Driver::new(shared, route, journal, runner))),
             figures: Mutex::default(),

@@ -14,6 +14,7 @@ use quorate_cache::Journal;
 use quorate_commands::Origin;
 use quorate_config::Config;
 use quorate_kv::{Directory, GroupKind};
+use quorate_node::cluster::export::Exports;
 use quorate_node::cluster::{Cause, Hosted, Job, NewReplica, Refusals, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::metrics::family::Family;
@@ -25,7 +26,7 @@ use quorate_protocol::NodeId;
 use quorate_storage::{StorageError, Store};
 
 use crate::endpoint::Endpoint;
-use crate::export::{self, ExportCalls, Exports};
+use crate::export::JournalFormat;
 use crate::frontend::{self, CacheFrontend};
 use crate::holders::Holders;
 use crate::journal::JournalHost;
@@ -64,10 +65,9 @@ impl ServiceBuilder for RedisBuilder {
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
         let shared = Shared::new(cluster);
-        let exports = Arc::new(Exports { shared: Arc::clone(&shared), running: Mutex::default() });
         Arc::new(RedisService {
             shared,
-            exports,
+            exports: Exports::new(cluster),
             ports: Mutex::default(),
             memcached: Mutex::default(),
             trashed: Mutex::default(),
@@ -77,7 +77,7 @@ impl ServiceBuilder for RedisBuilder {
 
 pub struct RedisService {
     shared: Arc<Shared>,
-    exports: Arc<Exports>,
+    exports: Arc<Exports<JournalFormat>>,
     /// `None` while the service is not running.
     ports: Mutex<Option<GroupPorts>>,
     memcached: Mutex<Option<MemcachedPorts>>,
@@ -124,11 +124,7 @@ impl RedisService {
         replicas: Vec<u64>,
         from: Bytes,
     ) -> Result<(Bytes, Bytes), Unavailable> {
-        let exports = Arc::clone(&self.exports);
-        // The fetch gets its own task, because a call between members must not be dropped early.
-        let fetch = async move { export::fetch(&exports, group, &replicas, from).await };
-        let fetched = self.shared.cluster.node.runtime.spawn(fetch).await;
-        fetched.unwrap_or_else(|_| Err("the member stops".into())).map_err(Unavailable)
+        self.exports.fetch(group, replicas, from).await.map_err(Unavailable)
     }
 
     /// Returns why this member's replica of a cache cannot load its data, if that is so.
@@ -218,9 +214,7 @@ impl Service for RedisService {
             shared.threads().near(0, number).spawn(link::serve(Arc::clone(&shared), number, tunnel));
         };
         self.shared.cluster.node.peers.set_tunnels(Purpose::Sessions, Some(Box::new(take)));
-        let exports = Arc::clone(&self.exports);
-        let answer = move |request| export::answer(Arc::clone(&exports), request);
-        self.shared.cluster.rpc.serve::<ExportCalls, _>(&self.shared.cluster.node.runtime, answer);
+        self.exports.serve(&self.shared.cluster);
         Vec::new()
     }
 
@@ -388,7 +382,7 @@ impl Service for RedisService {
     fn stop(&self) {
         *self.ports.lock() = None;
         *self.memcached.lock() = None;
-        self.exports.running.lock().clear();
+        self.exports.stop();
         self.shared.stop();
     }
 }

@@ -27,14 +27,15 @@ impl KindFlags {
             Box::new(quorate_s3_ctl::BucketBackup),
             Box::new(quorate_kafka_ctl::TopicBackup::default()),
             Box::new(self.caches),
+            Box::new(quorate_amqp_ctl::VirtualHostBackup),
         ]
     }
 }
 
 /// Restore a backup made by `quorate backup` into a new, running cluster, or restore single keyspaces,
-/// buckets, topics and caches
+/// buckets, topics, caches and virtual hosts
 ///
-/// Nothing is overwritten: a keyspace, bucket or cache that already has other content, and a topic that
+/// Nothing is overwritten: a keyspace, bucket, cache or virtual host that already has other content, and a topic that
 /// exists, are skipped and reported. If the restore is interrupted, run the same command again to continue.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Restore {

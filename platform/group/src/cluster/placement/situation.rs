@@ -68,7 +68,9 @@ impl Situation<'_> {
     /// need more than the reserve, and the log may have a disk of its own.
     pub fn would_withdraw(&self, kind: GroupKind, member: u64) -> bool {
         match kind {
-            GroupKind::Shard | GroupKind::Cache => self.withdrawals.from_groups.contains(&member),
+            GroupKind::Shard | GroupKind::Cache | GroupKind::VirtualHost => {
+                self.withdrawals.from_groups.contains(&member)
+            }
             GroupKind::Volume => self.withdrawals.from_volumes.contains(&member),
             GroupKind::Keyspace | GroupKind::Bucket => false,
         }

@@ -51,3 +51,13 @@ impl Value {
 pub fn one(kind: MetricType, name: &'static str, help: &'static str, value: i64) -> Family {
     Family { name, help, kind, samples: vec![(Labels::new(), Value::Number(value))] }
 }
+
+/// Returns a label's value for a name that a client chooses freely. Any character that could end the label or
+/// the line is percent-encoded.
+pub fn label(name: &str) -> String {
+    let encode = |character: char| match character {
+        '"' | '\\' | '%' | '\0'..='\x1f' => format!("%{:02X}", u32::from(character)),
+        _ => character.to_string(),
+    };
+    name.chars().map(encode).collect()
+}

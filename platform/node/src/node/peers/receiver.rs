@@ -110,6 +110,7 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
         Packet::Tunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Relay)),
         Packet::FileTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Rpc)),
         Packet::SessionTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Sessions)),
+        Packet::StreamTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Streams)),
         packet => connection.take(packet, socket).map(ControlFlow::Continue),
     })?;
     match end {
@@ -303,7 +304,7 @@ impl InboundConnection<'_> {
                 self.peers.take_pong(self.from, token);
                 Ok(())
             }
-            Packet::Tunnel | Packet::FileTunnel | Packet::SessionTunnel => {
+            Packet::Tunnel | Packet::FileTunnel | Packet::SessionTunnel | Packet::StreamTunnel => {
                 Err(io::Error::other(Malformed("packet: a tunnel within a connection")))
             }
         }

@@ -121,7 +121,7 @@ pub struct Peers {
     /// The limit on incoming connections.
     pub(super) slots: Arc<Slots>,
     /// The handlers of incoming tunnels, indexed by `Purpose`.
-    tunnels: RwLock<[Option<TakeTunnel>; 3]>,
+    tunnels: RwLock<[Option<TakeTunnel>; 4]>,
     /// The instant from which the timestamps in pings are counted.
     started: Instant,
 }

@@ -43,6 +43,8 @@ pub enum Purpose {
     Rpc,
     /// Carries the sessions of a member's clients to the leaders of their groups, in order.
     Sessions,
+    /// Carries whole connections of clients to a member with a replica, each as a stream of HTTP/2.
+    Streams,
 }
 
 /// A handler for the tunnels that peers open.
@@ -81,6 +83,7 @@ impl Peers {
             Purpose::Relay => Packet::Tunnel,
             Purpose::Rpc => Packet::FileTunnel,
             Purpose::Sessions => Packet::SessionTunnel,
+            Purpose::Streams => Packet::StreamTunnel,
         };
         write_all(&mut stream, &packet.encode().map_err(io::Error::other)?)?;
         match read_some(&mut stream, &mut [0])? {

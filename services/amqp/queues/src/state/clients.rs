@@ -3,7 +3,7 @@
 //! The consumers of a queue take turns. One that cannot take a message in its turn is *suspended*: it leaves
 //! the rotation until an acknowledgement or credit wakes it. So busy consumers do not slow down a delivery.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use quorate_amqp_wire::ShortString;
@@ -99,6 +99,11 @@ impl Clients {
 
     pub fn connection(&self, member: NodeId, number: u64) -> Option<ConnectionId> {
         self.connections_by_number.get(&(member, number)).copied()
+    }
+
+    /// Returns the members that have connections.
+    pub fn members(&self) -> BTreeSet<NodeId> {
+        self.connections_by_number.keys().map(|(member, _)| *member).collect()
     }
 
     pub fn connections_of(&self, member: NodeId) -> Vec<ConnectionId> {

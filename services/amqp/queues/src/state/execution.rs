@@ -31,6 +31,7 @@ use super::{Content, keys};
 use crate::command::{Action, Command, Entry};
 use crate::limits::{CLEANUP_STEP, ENTRY_WORK, MAX_BACKLOG_BYTES};
 use crate::output::{Output, Reply};
+pub(super) use exchanges::STANDARD_EXCHANGES;
 
 /// What only the replies depend on. It differs between replicas, so it must not influence the state.
 pub struct Replies<'a> {
@@ -88,6 +89,7 @@ impl<'a> Execution<'a> {
                 self.resume();
                 None
             }
+            Entry::Import { .. } => return None,
             Entry::Feed(entry) => {
                 let (feed, outcome) = self.content.feeds.apply(entry)?;
                 match outcome {
@@ -250,6 +252,10 @@ impl<'a> Execution<'a> {
 }
 
 impl Replies<'_> {
+    pub(super) fn reborrow(&mut self) -> Replies<'_> {
+        Replies { virtual_host: self.virtual_host, member: self.member, outputs: self.outputs }
+    }
+
     fn send(&mut self, member: NodeId, connection: u64, channel: u16, reply: Reply) {
         if member == self.member {
             self.outputs.push(Output::Reply { connection, channel, reply });

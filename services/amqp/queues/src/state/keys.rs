@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::output::MessageId;
 
-/// The only key without a number.
+/// This key and [`IMPORT`] have no number.
 pub const COUNTERS: u8 = 1;
 /// By member.
 pub const FEED: u8 = 2;
@@ -20,6 +20,8 @@ pub const PAGE: u8 = 10;
 /// By id and by size. With the size in the key, a restore need not read the value.
 pub const MESSAGE: u8 = 11;
 pub const DEFERRED: u8 = 12;
+/// The highest key.
+pub const IMPORT: u8 = 255;
 
 pub fn of(kind: u8, numbers: &[u64]) -> Vec<u8> {
     [kind].into_iter().chain(numbers.iter().flat_map(|number| number.to_be_bytes())).collect()

@@ -69,6 +69,10 @@ impl Lists {
         self.items.get(&list).map_or(0, BTreeMap::len)
     }
 
+    pub fn iter(&self, list: ListId) -> impl Iterator<Item = &Reference> {
+        self.items.get(&list).into_iter().flat_map(BTreeMap::values)
+    }
+
     pub fn has(&self, list: ListId, position: u64) -> bool {
         self.items.get(&list).is_some_and(|items| items.contains_key(&position))
     }

@@ -52,6 +52,10 @@ impl<I: Copy + Ord + Into<u64>, T: Encode> Records<I, T> {
         self.records.get(&id)
     }
 
+    pub fn values(&self) -> impl Iterator<Item = &T> {
+        self.records.values()
+    }
+
     pub fn get_mut(&mut self, id: I) -> Option<&mut T> {
         let record = self.records.get_mut(&id)?;
         self.changed.insert(id);

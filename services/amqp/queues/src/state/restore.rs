@@ -20,7 +20,8 @@ use crate::output::MessageId;
 const KEY: Malformed = Malformed("virtual host: key");
 
 /// A record is loaded after those that it refers to.
-const ORDER: [u8; 12] = [
+const ORDER: [u8; 13] = [
+    keys::IMPORT,
     keys::COUNTERS,
     keys::FEED,
     keys::MESSAGE,
@@ -40,26 +41,12 @@ impl<S: Storage> Replicated for VirtualHost<S> {
 
     fn restore(store: State<S>) -> Result<Self, Malformed> {
         let mut content = Content::default();
-        let mut loaded = 0;
-        for kind in ORDER {
-            let mut found = Vec::new();
-            store.scan_keys(&[kind], &[kind], store.revision(), &mut |key| {
-                found.push(key.to_vec());
-                true
-            });
-            for key in &found {
-                content
-                    .load(key, || store.at(key, store.revision()).map(|record| record.value).ok_or(KEY))?;
-            }
-            loaded += found.len() as u64;
+        content.load_kinds(&store, &[keys::IMPORT])?;
+        if content.import.as_ref().is_some_and(|import| !import.is_finished) {
+            content.load_kinds(&store, &[keys::FEED])?;
+        } else {
+            content = Content::load_all(&store)?;
         }
-        if loaded != store.key_count() {
-            return Err(KEY);
-        }
-        content.topology.mark_stored();
-        content.clients.mark_stored();
-        content.lists.mark_stored();
-        content.backlog.mark_stored();
         Ok(VirtualHost { store, content })
     }
 
@@ -77,6 +64,35 @@ fn require(is_present: bool) -> Result<(), Malformed> {
 }
 
 impl Content {
+    pub(super) fn load_all<S: Storage>(store: &State<S>) -> Result<Content, Malformed> {
+        let mut content = Content::default();
+        if content.load_kinds(store, &ORDER)? != store.key_count() {
+            return Err(KEY);
+        }
+        content.topology.mark_stored();
+        content.clients.mark_stored();
+        content.lists.mark_stored();
+        content.backlog.mark_stored();
+        Ok(content)
+    }
+
+    /// Returns the number of keys that it has loaded.
+    fn load_kinds<S: Storage>(&mut self, store: &State<S>, kinds: &[u8]) -> Result<u64, Malformed> {
+        let mut loaded = 0;
+        for kind in kinds {
+            let mut found = Vec::new();
+            store.scan_keys(&[*kind], &[*kind], store.revision(), &mut |key| {
+                found.push(key.to_vec());
+                true
+            });
+            for key in &found {
+                self.load(key, || store.at(key, store.revision()).map(|record| record.value).ok_or(KEY))?;
+            }
+            loaded += found.len() as u64;
+        }
+        Ok(loaded)
+    }
+
     fn load(
         &mut self,
         key: &[u8],
@@ -85,6 +101,7 @@ impl Content {
         let (kind, numbers) = keys::parse(key).ok_or(KEY)?;
         match (kind, &numbers[..]) {
             (keys::COUNTERS, []) => self.counters = Reader::whole(value()?)?,
+            (keys::IMPORT, []) => self.import = Some(Reader::whole(value()?)?),
             (keys::MESSAGE, &[id, size]) => self.messages.load(MessageId(id), size.try_into().or(Err(KEY))?),
             (keys::PAGE, &[list, _]) => {
                 for (position, reference) in Reader::whole::<Page>(value()?)? {

@@ -6,6 +6,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use core::ops::Bound;
 
 use quorate_amqp_wire::{ShortString, Table};
 use quorate_protocol::layout;
@@ -112,6 +113,18 @@ impl Topology {
 
     pub fn queue_named(&self, name: &str) -> Option<QueueId> {
         self.queues_by_name.get(name).copied()
+    }
+
+    /// Returns the queues from this name on, in order.
+    pub fn queues_from(&self, name: &str) -> impl Iterator<Item = QueueId> {
+        self.queues_by_name.range::<str, _>((Bound::Included(name), Bound::Unbounded)).map(|(_, id)| *id)
+    }
+
+    pub fn bindings_to(&self, queue: QueueId) -> impl Iterator<Item = &Binding> {
+        self.bindings_by_destination
+            .to_vec(Destination::Queue(queue))
+            .into_iter()
+            .map(|id| &self.bindings[id])
     }
 
     pub fn exclusive_queues(&self, owner: ConnectionId) -> Vec<QueueId> {

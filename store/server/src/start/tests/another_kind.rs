@@ -58,6 +58,7 @@ static REGISTRY: Registry = Registry::new(&[
     &admin::REGISTRATION,
     &quorate_kafka_admin::REGISTRATION,
     &quorate_redis_admin::REGISTRATION,
+    &quorate_amqp_admin::REGISTRATION,
     &quorate_operations::REGISTRATION,
 ]);
 

@@ -13,7 +13,7 @@ use crate::state::topology::{Exchange, ExchangeType};
 /// queues.
 const RESERVED_PREFIX: &str = "amq.";
 
-const STANDARD_EXCHANGES: [(&str, ExchangeType); 5] = [
+pub const STANDARD_EXCHANGES: [(&str, ExchangeType); 5] = [
     ("amq.direct", ExchangeType::Direct),
     ("amq.fanout", ExchangeType::Fanout),
     ("amq.topic", ExchangeType::Topic),

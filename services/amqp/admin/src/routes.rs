@@ -1,0 +1,46 @@
+//! The routes of the administration of virtual hosts and queues.
+
+use std::sync::Arc;
+
+use quorate_admin::{Api, Need, Route, detail};
+use quorate_api::proto::quorate as pb;
+
+use crate::handlers::QueuesAdmin;
+
+pub const APIS: &[Api] = &[Api {
+    name: pb::queues_server::NAME,
+    dispatch: Some(|service, call| pb::queues_server::dispatch(Arc::new(QueuesAdmin(service)), call)),
+    routes: QUEUES,
+}];
+
+const QUEUES: &[Route] = &[
+    Route::new("VirtualHostCreate", "vhost/create").write().event(
+        "vhost create",
+        detail!(|it: pb::VirtualHostCreateRequest| with_settings(&it.name, it.settings)),
+    ),
+    Route::new("VirtualHostList", "vhost/list").need(Need::User),
+    Route::new("VirtualHostSet", "vhost/set")
+        .event("vhost set", detail!(|it: pb::VirtualHostSetRequest| with_settings(&it.name, it.settings))),
+    Route::new("VirtualHostDelete", "vhost/delete")
+        .event("vhost delete", detail!(|it: pb::VirtualHostDeleteRequest| it.name.clone())),
+    Route::new("VirtualHostSave", "vhost/save"),
+    Route::new("VirtualHostRestore", "").late_outcome().event("vhost restore", detail!()),
+    Route::new("QueueList", "queue/list").need(Need::User),
+    Route::new("QueueGet", "queue/get").need(Need::User),
+    Route::new("QueuePublish", "queue/publish").need(Need::User).write(),
+    Route::new("QueuePurge", "queue/purge")
+        .need(Need::User)
+        .event("queue purge", detail!(|it: pb::QueuePurgeRequest| queue(&it.virtual_host, &it.name))),
+    Route::new("QueueDelete", "queue/delete")
+        .need(Need::User)
+        .event("queue delete", detail!(|it: pb::QueueDeleteRequest| queue(&it.virtual_host, &it.name))),
+];
+
+fn with_settings(name: &str, settings: Option<pb::VirtualHostSettings>) -> String {
+    let pb::VirtualHostSettings { quota_bytes, replicas } = settings.unwrap_or_default();
+    format!("{name} quota={quota_bytes} replicas={replicas}")
+}
+
+fn queue(virtual_host: &str, name: &str) -> String {
+    format!("{name} vhost={virtual_host}")
+}

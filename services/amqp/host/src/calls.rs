@@ -1,0 +1,252 @@
+//! The calls to a replica of a virtual host: those of the administration, and the reports of feeds.
+
+use std::sync::Arc;
+
+use quorate_amqp_wire::Method;
+use quorate_feed::FeedId;
+use quorate_kv::DirectoryEntry;
+use quorate_node::Cluster;
+use quorate_node::groups::GroupId;
+use quorate_node::replica::apply::KindHost;
+use quorate_node::replica::proposals::ProposalError;
+use quorate_node::rpc::{CallError, Interface};
+use quorate_protocol::layout;
+use quorate_queues::{
+    BindingSummary, Census, ImportOutcome, ImportStep, Message, QueueSummary, Report, VirtualHost,
+};
+use quorate_storage::Store;
+
+use crate::replica::VirtualHostReplica;
+use crate::service::AmqpService;
+use crate::{blocking, directory, operator};
+
+const MAX_QUEUES: usize = 1_000;
+const MAX_BINDINGS: usize = 1_000;
+const MAX_PEEKED_MESSAGES: usize = 100;
+const MAX_PEEKED_BODY_BYTES: usize = 64 << 10;
+
+/// A list in an answer ends with the item that reaches this size. For messages, that is what is read.
+const MAX_LIST_BYTES: usize = 1 << 20;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Request {
+    Report(FeedId),
+    /// Is answered from the replica as it is, so that a quiescent group stays so.
+    Summary,
+    Queues {
+        after: String,
+    },
+    Queue {
+        name: String,
+        messages: u32,
+    },
+    Method(Method),
+    Publish(Message),
+    Import {
+        step: ImportStep,
+        bytes: u64,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Response {
+    Done,
+    Summary(Summary),
+    Queues { queues: Vec<QueueSummary>, has_more: bool },
+    Queue(Option<QueueDetails>),
+    Method(Method),
+    Imported(ImportOutcome),
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Summary {
+    pub census: Census,
+    pub messages: u64,
+    pub bytes: u64,
+    pub block_reason: Option<String>,
+    pub is_restoring: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct QueueDetails {
+    pub summary: QueueSummary,
+    pub bindings: Vec<BindingSummary>,
+    pub messages: Vec<Peeked>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Peeked {
+    /// The body may be cut short.
+    pub message: Message,
+    pub body_bytes: u64,
+    pub is_redelivered: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum Error {
+    /// Nothing was done.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("the virtual host did not answer in time, and may still carry out the request")]
+    OutcomeUnknown,
+    /// With a reply code of AMQP.
+    #[error("{text}")]
+    Refused { code: u32, text: String },
+    #[error("no queue takes the message: check the queue's name, or the exchange's bindings")]
+    Unroutable,
+    #[error("{0}")]
+    Full(String),
+}
+
+layout!(enum Request "virtual host: request" {
+    0 => Report(feed), 1 => Summary, 2 => Queues { after }, 3 => Queue { name, messages }, 4 => Method(method),
+    5 => Publish(message), 6 => Import { step, bytes },
+});
+layout!(enum Response "virtual host: response" {
+    0 => Done, 1 => Summary(summary), 2 => Queues { queues, has_more }, 3 => Queue(details), 4 => Method(method),
+    5 => Imported(outcome),
+});
+layout!(struct Summary { census, messages, bytes, block_reason, is_restoring });
+layout!(struct QueueDetails { summary, bindings, messages });
+layout!(struct Peeked { message, body_bytes, is_redelivered });
+layout!(enum Error "virtual host: error" {
+    0 => Unavailable(why), 1 => OutcomeUnknown, 2 => Refused { code, text }, 3 => Unroutable, 4 => Full(why),
+});
+
+pub(crate) struct Calls;
+
+impl Interface for Calls {
+    const PREFIX: &'static [u8] = b"\0virtual-hosts";
+
+    type Request = (GroupId, Request);
+    type Response = Response;
+    type Error = Error;
+
+    fn is_bulk((_, request): &Self::Request) -> bool {
+        !matches!(request, Request::Report(_) | Request::Summary)
+    }
+}
+
+fn unavailable(why: &str) -> Error {
+    Error::Unavailable(why.into())
+}
+
+/// Tells the leader that a feed is in use. The report may be lost.
+pub(crate) fn report(cluster: &Arc<Cluster>, host: &VirtualHostReplica, feed: FeedId) {
+    match host.replica.leadership.leader() {
+        Some(leader) if leader == cluster.member() => host.machine().submit(Report(feed)),
+        Some(leader) => {
+            let cluster = Arc::clone(cluster);
+            let request = (host.replica.id, Request::Report(feed));
+            tokio::spawn(async move { cluster.rpc.call::<Calls>(leader, &request).await });
+        }
+        None => {}
+    }
+}
+
+impl AmqpService {
+    /// Sends a request to this member's replica, or else to another.
+    ///
+    /// # Errors
+    /// Fails if no replica answers, or if the virtual host refuses the request.
+    pub async fn call(&self, entry: &DirectoryEntry, request: Request) -> Result<Response, Error> {
+        let cluster = Arc::clone(&self.cluster);
+        let entry = entry.clone();
+        // The call gets a task of its own, because it must not be dropped early.
+        let called = self.cluster.node.runtime.spawn(async move {
+            let request = (entry.id, request);
+            if directory::local_replica(&cluster, &entry).is_some() {
+                return answer(cluster, request).await;
+            }
+            cluster.call_replica::<Calls>(&entry, &request).await.map_err(|error| match error {
+                CallError::NoAnswer => Error::OutcomeUnknown,
+                _ => unavailable("no member with a replica of the virtual host answers"),
+            })?
+        });
+        called.await.unwrap_or(Err(Error::OutcomeUnknown))
+    }
+}
+
+pub(crate) async fn answer(
+    cluster: Arc<Cluster>,
+    (group, request): (GroupId, Request),
+) -> Result<Response, Error> {
+    let host = cluster.host::<VirtualHostReplica>(group);
+    let host = host.ok_or_else(|| unavailable("the replica of the virtual host has not started yet"))?;
+    match request {
+        Request::Report(feed) => {
+            host.machine().submit(Report(feed));
+            Ok(Response::Done)
+        }
+        Request::Summary => summary(&cluster, &host).map(Response::Summary),
+        Request::Queues { after } => read(&host, |state| queues(state, &after)).await,
+        Request::Queue { name, messages } => {
+            read(&host, |state| Response::Queue(details(state, &name, messages as usize))).await
+        }
+        Request::Method(method) => operator::call(&host, method).await.map(Response::Method),
+        Request::Publish(message) => {
+            summary(&cluster, &host)?.block_reason.map_or(Ok(()), |why| Err(Error::Full(why)))?;
+            operator::publish(&host, message).await.map(|()| Response::Done)
+        }
+        Request::Import { step, bytes } => match host.import(step, bytes).await {
+            Ok(outcome) => Ok(Response::Imported(outcome)),
+            Err(ProposalError::Refused(error)) => Err(Error::Unavailable(error.to_string())),
+            Err(ProposalError::Unknown(_)) => Err(Error::OutcomeUnknown),
+        },
+    }
+}
+
+fn failed() -> Error {
+    unavailable("the replica of the virtual host has failed")
+}
+
+pub(crate) fn summary(cluster: &Cluster, host: &VirtualHostReplica) -> Result<Summary, Error> {
+    let state = host.read().ok_or_else(failed)?;
+    let (usage, census, is_restoring) = (state.usage(), state.census(), state.is_restoring());
+    drop(state);
+    let directory = cluster.directory();
+    let entry = directory::find(&directory, &host.name).filter(|entry| entry.id == host.replica.id);
+    let block_reason =
+        entry.and_then(|entry| blocking::reason(cluster, &host.name, entry, usage)).map(Into::into);
+    Ok(Summary { census, messages: usage.messages, bytes: usage.message_bytes, block_reason, is_restoring })
+}
+
+/// Reads linearizably.
+async fn read<T>(host: &VirtualHostReplica, read: impl FnOnce(&VirtualHost<Store>) -> T) -> Result<T, Error> {
+    host.replica.confirm_read().await.map_err(|_| unavailable("the virtual host has no leader"))?;
+    Ok(read(&*host.read().ok_or_else(failed)?))
+}
+
+/// Takes at most `count` items, up to [`MAX_LIST_BYTES`].
+fn take<T>(items: &mut impl Iterator<Item = T>, count: usize, size: impl Fn(&T) -> usize) -> Vec<T> {
+    let mut taken = Vec::new();
+    let mut bytes = 0;
+    while taken.len() < count
+        && bytes < MAX_LIST_BYTES
+        && let Some(item) = items.next()
+    {
+        bytes += size(&item);
+        taken.push(item);
+    }
+    taken
+}
+
+fn queues(state: &VirtualHost<Store>, after: &str) -> Response {
+    let mut later = state.queues(after).filter(|queue| *queue.name != *after);
+    let queues = take(&mut later, MAX_QUEUES, |queue| queue.arguments.as_bytes().len());
+    Response::Queues { queues, has_more: later.next().is_some() }
+}
+
+fn details(state: &VirtualHost<Store>, name: &str, messages: usize) -> Option<QueueDetails> {
+    let summary = state.queues(name).next().filter(|queue| *queue.name == *name)?;
+    let bindings =
+        take(&mut state.bindings(name), MAX_BINDINGS, |binding| binding.arguments.as_bytes().len());
+    let peeked =
+        take(&mut state.peek(name), messages.min(MAX_PEEKED_MESSAGES), |(message, _)| message.size());
+    let abridge = |(mut message, is_redelivered): (Message, bool)| {
+        let body_bytes = message.body.len() as u64;
+        message.body.truncate(MAX_PEEKED_BODY_BYTES);
+        Peeked { message, body_bytes, is_redelivered }
+    };
+    Some(QueueDetails { summary, bindings, messages: peeked.into_iter().map(abridge).collect() })
+}

@@ -1,0 +1,176 @@
+//! The task that runs a member's [feed](crate::feed): it proposes the entries in their order, reports to the
+//! leader, and gives the feed up when it is of no more use. Without connections it has no timer.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_config::Config;
+use quorate_feed::FeedId;
+use quorate_node::Cluster;
+use quorate_protocol::codec::Writer;
+use quorate_queues::Entry;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::feed::{Connections, RESTORING};
+use crate::replica::VirtualHostReplica;
+use crate::{blocking, calls, directory};
+
+const TICK: Duration = Duration::from_millis(50);
+
+/// Connections are closed after this many election timeouts without a leader, so that their clients try
+/// another member. That must be sooner than a leader ends the feed, and gives their deliveries to others.
+const LEADERLESS_ELECTION_TIMEOUTS: u32 = 5;
+
+/// A feed stays open for this long after its last connection, so that short connections do not each open one.
+const LINGER: Duration = Duration::from_secs(10);
+
+/// How often entries that wait for a checkpoint ask again.
+const PACING_INTERVAL: Duration = Duration::from_millis(5);
+
+pub fn election_ticks(config: &Config) -> u32 {
+    config.election_timeout_ms.div_ceil(TICK.as_millis() as u64).try_into().unwrap_or(u32::MAX)
+}
+
+pub async fn run(cluster: Weak<Cluster>, host: Arc<VirtualHostReplica>) {
+    loop {
+        if host.feed.with(|_| ()).is_some() {
+            let Some(cluster) = cluster.upgrade() else { return };
+            Driver::new(cluster, &host).run().await;
+        }
+        end_leftover(&host).await;
+    }
+}
+
+/// Waits for a connection. Meanwhile it ends the feed that this member has given up, or that an earlier
+/// process has left open. Its deliveries then return to their queues sooner than after the leader's timeout.
+async fn end_leftover(host: &VirtualHostReplica) {
+    let mut last: Option<(FeedId, Instant)> = None;
+    loop {
+        // In this order, the feed cannot be that of present connections.
+        let leftover = host.own_feed();
+        if host.feed.with(|_| ()).is_some() {
+            return;
+        }
+        let Some(feed) = leftover else {
+            host.feed.changed.notified().await;
+            continue;
+        };
+        let pending = last.filter(|(ended, repeat_at)| *ended == feed && Instant::now() < *repeat_at);
+        let (_, repeat_at) = *last.insert(pending.unwrap_or_else(|| {
+            let end = Writer::whole(&Entry::Feed(quorate_feed::Entry::End { feed }));
+            host.replica.orderer().propose(vec![end]);
+            (feed, Instant::now() + host.replica.node.answer_timeout())
+        }));
+        _ = timeout_at(repeat_at, host.feed.changed.notified()).await;
+    }
+}
+
+struct Driver<'a> {
+    cluster: Arc<Cluster>,
+    host: &'a Arc<VirtualHostReplica>,
+    election_ticks: u32,
+    /// The round and the leader to which entries were last sent.
+    leader: Option<(u64, u64)>,
+    next_tick: Instant,
+    ticks_since_report: u32,
+    leaderless_ticks: u32,
+    last_used: Instant,
+}
+
+impl<'a> Driver<'a> {
+    fn new(cluster: Arc<Cluster>, host: &'a Arc<VirtualHostReplica>) -> Self {
+        Driver {
+            election_ticks: election_ticks(&cluster.node.config),
+            cluster,
+            host,
+            leader: None,
+            next_tick: Instant::now(),
+            ticks_since_report: 0,
+            leaderless_ticks: 0,
+            last_used: Instant::now(),
+        }
+    }
+
+    /// Returns when the feed is no longer in use.
+    async fn run(mut self) {
+        loop {
+            self.tick_if_due();
+            let leadership = &self.host.replica.leadership;
+            let leader = leadership.leader().map(|leader| (leadership.round(), leader));
+            let is_new = leader.is_some() && std::mem::replace(&mut self.leader, leader) != leader;
+            let poll = |Connections { multiplexer, .. }: &mut Connections| {
+                if is_new {
+                    multiplexer.on_new_leader();
+                }
+                multiplexer.poll()
+            };
+            let Some(entries) = self.host.feed.with(poll) else { return };
+            self.propose(entries).await;
+            _ = timeout_at(self.next_tick, self.host.feed.changed.notified()).await;
+        }
+    }
+
+    async fn propose(&mut self, entries: Vec<Bytes>) {
+        if entries.is_empty() {
+            return;
+        }
+        let replica = &self.host.replica;
+        let bytes = entries.iter().map(|entry| entry.len() as u64).sum();
+        while !replica.unsaved.admit(bytes, replica.node.now_ms()) && !replica.is_stopping() {
+            sleep(PACING_INTERVAL).await;
+            self.tick_if_due();
+        }
+        replica.orderer().propose(entries);
+    }
+
+    fn tick_if_due(&mut self) {
+        let now = Instant::now();
+        if now < self.next_tick {
+            return;
+        }
+        self.next_tick = now + TICK;
+        let block_reason = match self.check() {
+            Ok(block_reason) => block_reason,
+            Err(why) => return self.host.feed.abandon(why),
+        };
+        let open_feed = self.host.feed.with(|connections| {
+            connections.multiplexer.tick();
+            connections.set_block_reason(block_reason);
+            if !connections.is_empty() {
+                self.last_used = now;
+            }
+            connections.multiplexer.open_feed()
+        });
+        self.ticks_since_report += 1;
+        if let Some(feed) = open_feed.flatten().filter(|_| self.ticks_since_report >= self.election_ticks) {
+            self.ticks_since_report = 0;
+            calls::report(&self.cluster, self.host, feed);
+        }
+        if now - self.last_used >= LINGER {
+            self.host.feed.abandon_if("the feed is unused", Connections::is_empty);
+        }
+    }
+
+    /// Returns why publishers are blocked, or as an error why all connections must close.
+    fn check(&mut self) -> Result<Option<&'static str>, &'static str> {
+        let VirtualHostReplica { replica, name, .. } = &**self.host;
+        let directory = self.cluster.directory();
+        let entry = directory::find(&directory, name).filter(|entry| entry.id == replica.id);
+        let entry = entry.ok_or("the virtual host has been deleted")?;
+        let has_leader = replica.leadership.leader().is_some() && !replica.is_cut_off();
+        self.leaderless_ticks = if has_leader { 0 } else { self.leaderless_ticks + 1 };
+        if self.leaderless_ticks / LEADERLESS_ELECTION_TIMEOUTS >= self.election_ticks {
+            self.leaderless_ticks = 0;
+            return Err("this member reaches no leader of the virtual host");
+        }
+        let state = self.host.read().filter(|_| !replica.is_withdrawn());
+        let state = state.ok_or("this member's replica of the virtual host is out of service")?;
+        if state.is_restoring() {
+            return Err(RESTORING);
+        }
+        let usage = state.usage();
+        drop(state);
+        Ok(blocking::reason(&self.cluster, name, entry, usage))
+    }
+}

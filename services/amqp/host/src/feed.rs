@@ -1,0 +1,208 @@
+//! Joins a member's connections to one virtual host. They pass actions in through their [`Link`], and the
+//! replica's outputs come back as [`Mail`].
+//!
+//! The [feed](quorate_feed) opens with the first connection. The [driver](crate::driver) proposes its entries.
+//! Lock the state before the feed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quorate_amqp::{ConnectionKey, Event, Multiplexer};
+use quorate_node::entropy;
+use quorate_protocol::NodeId;
+use quorate_queues::{Action, Output};
+use tokio::sync::Notify;
+
+use crate::driver;
+use crate::replica::VirtualHostReplica;
+
+pub const RESTORING: &str = "the virtual host is being restored from a backup";
+
+#[derive(Default)]
+pub struct Feed {
+    phase: Mutex<Phase>,
+    /// Wakes the driver.
+    pub changed: Notify,
+}
+
+#[derive(Default)]
+enum Phase {
+    #[default]
+    Unused,
+    InUse(Connections),
+    /// The replica or its member stops, for this reason.
+    Closed(&'static str),
+}
+
+pub struct Connections {
+    pub multiplexer: Multiplexer,
+    mailboxes: BTreeMap<ConnectionKey, Arc<Mailbox>>,
+    block_reason: Option<&'static str>,
+}
+
+/// What a connection has to learn.
+#[derive(Default)]
+pub struct Mail {
+    pub events: Vec<Event>,
+    pub block_reason: Option<&'static str>,
+    /// Why no event will follow these.
+    pub end: Option<&'static str>,
+}
+
+#[derive(Default)]
+struct Mailbox {
+    mail: Mutex<Mail>,
+    filled: Notify,
+}
+
+/// A connection's place in the feed. Dropping it ends the connection in the virtual host.
+pub struct Link {
+    pub host: Arc<VirtualHostReplica>,
+    key: ConnectionKey,
+    mailbox: Arc<Mailbox>,
+}
+
+impl Feed {
+    /// Calls `act`, unless the feed is not in use.
+    pub fn with<T>(&self, act: impl FnOnce(&mut Connections) -> T) -> Option<T> {
+        let Phase::InUse(connections) = &mut *self.phase.lock() else { return None };
+        Some(act(connections))
+    }
+
+    pub fn distribute(&self, outputs: Vec<Output>) {
+        if outputs.is_empty() {
+            return;
+        }
+        let mut phase = self.phase.lock();
+        if let Phase::InUse(Connections { multiplexer, mailboxes, .. }) = &mut *phase {
+            for (key, event) in outputs.into_iter().filter_map(|output| multiplexer.on_output(output)) {
+                mailboxes.get(&key).inspect(|mailbox| mailbox.push(event));
+            }
+            if multiplexer.has_ended() {
+                phase.end(Phase::Unused, "the virtual host has given up this member's connections");
+            }
+        }
+        self.changed.notify_one();
+    }
+
+    /// Ends all connections. New ones get another feed.
+    pub fn abandon(&self, why: &'static str) {
+        self.abandon_if(why, |_| true);
+    }
+
+    pub fn abandon_if(&self, why: &'static str, is_due: impl FnOnce(&Connections) -> bool) {
+        let mut phase = self.phase.lock();
+        if matches!(&*phase, Phase::InUse(connections) if is_due(connections)) {
+            phase.end(Phase::Unused, why);
+        }
+        self.changed.notify_one();
+    }
+
+    /// Ends all connections, and refuses new ones.
+    pub fn close(&self, why: &'static str) {
+        self.phase.lock().end(Phase::Closed(why), why);
+        self.changed.notify_one();
+    }
+}
+
+impl Phase {
+    fn end(&mut self, next: Phase, why: &'static str) {
+        if let Phase::InUse(connections) = std::mem::replace(self, next) {
+            connections.tell_all(|mail| mail.end = Some(why));
+        }
+    }
+}
+
+impl Connections {
+    pub fn is_empty(&self) -> bool {
+        self.mailboxes.is_empty()
+    }
+
+    pub fn set_block_reason(&mut self, reason: Option<&'static str>) {
+        if std::mem::replace(&mut self.block_reason, reason) != reason {
+            self.tell_all(|mail| mail.block_reason = reason);
+        }
+    }
+
+    fn tell_all(&self, tell: impl Fn(&mut Mail)) {
+        for mailbox in self.mailboxes.values() {
+            tell(&mut mailbox.mail.lock());
+            mailbox.filled.notify_one();
+        }
+    }
+}
+
+impl Mailbox {
+    fn push(&self, event: Event) {
+        let events = &mut self.mail.lock().events;
+        if events.is_empty() {
+            self.filled.notify_one();
+        }
+        events.push(event);
+    }
+}
+
+impl Link {
+    /// # Errors
+    /// Returns why the replica takes no connections now.
+    pub fn open(host: &Arc<VirtualHostReplica>) -> Result<Link, &'static str> {
+        let state = host.read().ok_or("the member's replica has failed")?;
+        if state.is_restoring() {
+            return Err(RESTORING);
+        }
+        let mut phase = host.feed.phase.lock();
+        loop {
+            match &mut *phase {
+                Phase::Closed(why) => return Err(why),
+                Phase::Unused => {
+                    let member = NodeId(host.replica.member());
+                    let timeout_ticks = driver::election_ticks(&host.replica.node.config);
+                    let multiplexer = Multiplexer::new(member, entropy(), state.feeds(), timeout_ticks);
+                    *phase = Phase::InUse(Connections {
+                        multiplexer,
+                        mailboxes: BTreeMap::new(),
+                        block_reason: None,
+                    });
+                }
+                Phase::InUse(connections) => {
+                    let key = connections.multiplexer.add_connection();
+                    let mailbox = Arc::new(Mailbox::default());
+                    mailbox.mail.lock().block_reason = connections.block_reason;
+                    connections.mailboxes.insert(key, Arc::clone(&mailbox));
+                    return Ok(Link { host: Arc::clone(host), key, mailbox });
+                }
+            }
+        }
+    }
+
+    pub fn submit(&self, actions: impl IntoIterator<Item = Action>) {
+        self.host.feed.with(|connections| connections.multiplexer.submit(self.key, actions));
+        self.host.feed.changed.notify_one();
+    }
+
+    /// Completes when there may be new mail.
+    pub async fn has_mail(&self) {
+        self.mailbox.filled.notified().await;
+    }
+
+    /// Takes the events. The other fields are copies.
+    pub fn take_mail(&self) -> Mail {
+        let mut mail = self.mailbox.mail.lock();
+        Mail { events: std::mem::take(&mut mail.events), ..*mail }
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.mailbox.mail.lock().end.is_some()
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.host.feed.with(|connections| {
+            connections.mailboxes.remove(&self.key);
+            connections.multiplexer.remove_connection(self.key);
+        });
+        self.host.feed.changed.notify_one();
+    }
+}

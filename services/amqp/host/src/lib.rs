@@ -1,0 +1,32 @@
+//! Virtual hosts on a member: their replicas, and the AMQP port.
+//!
+//! `quorate-queues` makes all decisions, and `quorate-amqp` speaks the protocol. Connections run on the
+//! threads that serve clients.
+//!
+//! | module | does |
+//! |---|---|
+//! | `frontend`, [`login`], [`directory`] | the handshake: who the client is, and where its virtual host is |
+//! | `relay` | passes a connection on, if this member has no replica |
+//! | `session`, `buffers` | serves an open connection, within the member's memory |
+//! | `feed`, `driver` | joins the connections to the log, and runs the feed's timers |
+//! | `replica`, `blocking` | hosts the state, and says why publishers must wait |
+//! | [`calls`], `operator`, [`backup`] | answers the administration, on a member with a replica |
+#![forbid(unsafe_code)]
+
+pub mod backup;
+mod blocking;
+mod buffers;
+pub mod calls;
+pub mod directory;
+mod driver;
+mod feed;
+mod frontend;
+pub mod login;
+mod metrics;
+mod operator;
+mod relay;
+mod replica;
+mod service;
+mod session;
+
+pub use service::{AmqpBuilder, AmqpService, LISTEN_FLAG};

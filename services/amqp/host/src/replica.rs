@@ -1,0 +1,130 @@
+//! The replica of a virtual host on a member.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard};
+use quorate_amqp_wire::ShortString;
+use quorate_config::Config;
+use quorate_feed::FeedId;
+use quorate_node::replica::Replica;
+use quorate_node::replica::apply::{KindHost, SharedMachine};
+use quorate_node::replica::checkpoint::Schedule;
+use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
+use quorate_node::replica::ticks::TICK;
+use quorate_protocol::NodeId;
+use quorate_protocol::codec::{Reader, Writer};
+use quorate_queues::{Entry, ImportOutcome, ImportStep, Output, VirtualHost, VirtualHostKind};
+use quorate_storage::Store;
+
+use crate::directory::name_for_clients;
+use crate::feed::Feed;
+
+/// The leader ends the feed of a member that has been silent for this many election timeouts.
+const FEED_ELECTION_TIMEOUTS: u64 = 10;
+
+pub struct VirtualHostReplica {
+    pub replica: Arc<Replica>,
+    /// The name in the directory while the virtual host is not in the trash.
+    pub name: String,
+    pub feed: Feed,
+    state: RwLock<VirtualHost<Store>>,
+    machine: SharedMachine<Self>,
+    proposer: Proposer<ImportOutcome>,
+}
+
+impl VirtualHostReplica {
+    pub fn new(replica: &Arc<Replica>, name: &str, state: VirtualHost<Store>) -> Self {
+        let given = ShortString::truncated(name_for_clients(name));
+        let kind = VirtualHostKind::new(given, NodeId(replica.member()), timeout_ticks(&replica.node.config));
+        VirtualHostReplica {
+            replica: Arc::clone(replica),
+            name: name.into(),
+            feed: Feed::default(),
+            machine: SharedMachine::new(kind, &state),
+            state: RwLock::new(state),
+            proposer: Proposer::new(replica),
+        }
+    }
+
+    /// Locks the state, unless its machine has failed.
+    pub fn read(&self) -> Option<RwLockReadGuard<'_, VirtualHost<Store>>> {
+        Some(self.state.read()).filter(|_| !self.replica.has_failed())
+    }
+
+    /// Returns this member's feed, if the state has it as open.
+    pub fn own_feed(&self) -> Option<FeedId> {
+        let member = NodeId(self.replica.member());
+        self.read()?.feeds().latest(member).filter(|feed| feed.is_open).map(|feed| feed.id)
+    }
+
+    pub async fn import(&self, step: ImportStep, bytes: u64) -> Result<ImportOutcome, ProposalError> {
+        self.proposer.check().map_err(ProposalError::Refused)?;
+        let ticket = self.proposer.reserve(Some(bytes), self.replica.deadline(None)).await;
+        let ticket = ticket.map_err(ProposalError::Refused)?;
+        let entry = encode(ticket.origin(), step);
+        ticket.propose(entry).await
+    }
+}
+
+fn timeout_ticks(config: &Config) -> u32 {
+    let ticks = FEED_ELECTION_TIMEOUTS * config.election_timeout_ms / TICK.as_millis() as u64;
+    ticks.try_into().unwrap_or(u32::MAX)
+}
+
+fn encode(Origin { member, request }: Origin, step: ImportStep) -> Bytes {
+    Writer::whole(&Entry::Import { member, request, step })
+}
+
+impl KindHost for VirtualHostReplica {
+    type Kind = VirtualHostKind<Store>;
+    type Outcome = ImportOutcome;
+
+    /// Queues that were long are often empty later.
+    const SHRINKS_FILE: bool = true;
+
+    /// A message that is consumed before the next checkpoint never reaches the state's file.
+    const CHECKPOINTS: Schedule =
+        Schedule { max_pending_bytes: 8 << 20, max_age: Duration::from_secs(2), follows_compactions: false };
+
+    fn replica(&self) -> &Arc<Replica> {
+        &self.replica
+    }
+
+    fn state(&self) -> &RwLock<VirtualHost<Store>> {
+        &self.state
+    }
+
+    fn machine(&self) -> &SharedMachine<Self> {
+        &self.machine
+    }
+
+    fn proposer(&self) -> &Proposer<ImportOutcome> {
+        &self.proposer
+    }
+
+    fn origin_of(entry: &Bytes) -> Option<Origin> {
+        let Ok(Entry::Import { member, request, .. }) = Reader::whole(entry.clone()) else { return None };
+        Some(Origin { member, request })
+    }
+
+    /// No attempt has the number 0.
+    fn encode_noop(&self, origin: Origin) -> Bytes {
+        encode(origin, ImportStep::Finish { attempt: 0, pages: 0 })
+    }
+
+    fn on_installed(&self, _: &VirtualHost<Store>) {
+        self.feed.abandon("the member has fallen behind, and has got a snapshot");
+    }
+
+    fn carry_out(&self, outputs: Vec<Output>) {
+        let member = self.replica.member();
+        let imported = |output: &Output| match *output {
+            Output::Imported { request, outcome } => Some((Origin { member, request }, outcome)),
+            _ => None,
+        };
+        self.proposer.complete(outputs.iter().filter_map(imported));
+        self.feed.distribute(outputs);
+    }
+}

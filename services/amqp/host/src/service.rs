@@ -1,0 +1,151 @@
+//! Virtual hosts as a [`Service`] of a member.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_amqp_wire::ShortString;
+use quorate_config::Config;
+use quorate_kv::{GroupKind, original_name};
+use quorate_node::cluster::export::Exports;
+use quorate_node::cluster::{Hosted, Job, NewReplica, Refusals, ServiceBuilder};
+use quorate_node::groups::GroupId;
+use quorate_node::metrics::family::Family;
+use quorate_node::peers::tunnel::Purpose;
+use quorate_node::ports::{Listener, Port, PortOpener};
+use quorate_node::replica::replay::{Replay, ReplayResult};
+use quorate_node::{Cluster, Service};
+use quorate_protocol::NodeId;
+use quorate_queues::VirtualHostKind;
+use quorate_storage::{StorageError, Store};
+
+use crate::backup::FileFormat;
+use crate::buffers::Buffers;
+use crate::calls::{self, Calls};
+use crate::frontend::{self, AmqpFrontend};
+use crate::relay::{self, Relay};
+use crate::replica::VirtualHostReplica;
+use crate::{blocking, directory, driver, metrics};
+
+pub const LISTEN_FLAG: &str = "listen-amqp-urls";
+
+/// How often a stopping member checks whether its feeds have ended.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(5);
+
+pub struct AmqpBuilder;
+
+impl ServiceBuilder for AmqpBuilder {
+    fn listeners(&self, config: &Config) -> Vec<Listener> {
+        let urls = config.listen_urls(LISTEN_FLAG).to_vec();
+        vec![Listener { flag: LISTEN_FLAG, urls, has_http2: false, asks_for_certificates: true }]
+    }
+
+    /// No client gets the outputs of a replay, so the name and the member do not matter.
+    fn replay(&self, replay: Replay<'_>) -> ReplayResult {
+        replay.run(VirtualHostKind::<Store>::new(ShortString::default(), NodeId(0), u32::MAX))
+    }
+
+    fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
+        Arc::new(AmqpService {
+            cluster: Arc::clone(cluster),
+            exports: Exports::new(cluster),
+            buffers: Buffers::of_member(&cluster.node),
+            relay: Relay::new(&cluster.node),
+        })
+    }
+}
+
+pub struct AmqpService {
+    pub(crate) cluster: Arc<Cluster>,
+    pub exports: Arc<Exports<FileFormat>>,
+    pub(crate) buffers: Buffers,
+    pub(crate) relay: Relay,
+}
+
+impl AmqpService {
+    /// Returns this member's replica, if it is fit to serve clients and its virtual host is not in the trash.
+    pub(crate) fn serving_replica(&self, group: GroupId) -> Option<Arc<VirtualHostReplica>> {
+        let name = &self.cluster.host::<VirtualHostReplica>(group)?.name;
+        let directory = self.cluster.directory();
+        directory::local_replica(
+            &self.cluster,
+            directory::find(&directory, name).filter(|it| it.id == group)?,
+        )
+    }
+
+    /// Returns the replicas on this member of the virtual hosts that are not in the trash.
+    fn replicas(&self) -> Vec<Arc<VirtualHostReplica>> {
+        let directory = self.cluster.directory();
+        directory.live(GroupKind::VirtualHost).filter_map(|(_, entry)| self.cluster.host(entry.id)).collect()
+    }
+
+    fn led_replicas(&self) -> Vec<Arc<VirtualHostReplica>> {
+        self.replicas().into_iter().filter(|host| host.replica.leadership.is_leader()).collect()
+    }
+}
+
+impl Service for AmqpService {
+    fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)> {
+        let node = &self.cluster.node;
+        let cluster = Arc::clone(&self.cluster);
+        self.cluster.rpc.serve::<Calls, _>(&node.runtime, move |it| calls::answer(Arc::clone(&cluster), it));
+        self.exports.serve(&self.cluster);
+        let service = Arc::clone(&self);
+        let take =
+            move |tunnel| _ = service.cluster.node.runtime.spawn(relay::serve(Arc::clone(&service), tunnel));
+        node.peers.set_tunnels(Purpose::Streams, Some(Box::new(take)));
+        let frontend =
+            Arc::new(AmqpFrontend { service: Arc::clone(&self), connections: frontend::connections(node) });
+        ports.into_iter().flatten().for_each(|port| _ = opener.open(port, Arc::clone(&frontend) as _));
+        Vec::new()
+    }
+
+    fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
+        let state = new.replica.files.restore(new.store)?;
+        new.replica.withdraw_when_low_on_space();
+        let name = new.name.split_once('/').map_or(new.name, |(_, name)| original_name(name));
+        let host = Arc::new(VirtualHostReplica::new(new.replica, name, state));
+        let hosted = Hosted::new(&host);
+        let driver = driver::run(Arc::downgrade(&self.cluster), Arc::clone(&host));
+        Ok(Hosted {
+            workers: vec![("amqp-feed", Box::pin(driver))],
+            on_stop: Box::new(move || {
+                host.feed.close("this member no longer has a replica of the virtual host")
+            }),
+            ..hosted
+        })
+    }
+
+    fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
+        for (_, entry) in self.cluster.directory().live(GroupKind::VirtualHost).filter(|(_, it)| leads(it.id))
+        {
+            let Some(host) = self.cluster.host::<VirtualHostReplica>(entry.id) else { continue };
+            let Some((usage, is_restoring)) = host.read().map(|it| (it.usage(), it.is_restoring())) else {
+                continue;
+            };
+            let importing = is_restoring.then_some(quorate_node::cluster::Cause::Importing);
+            let causes = blocking::cause(&self.cluster, entry, usage).into_iter().chain(importing);
+            refusals.groups.extend(causes.map(|cause| (entry.id, cause)));
+        }
+    }
+
+    fn metrics(&self) -> Vec<Family> {
+        metrics::families(&self.cluster, &self.led_replicas())
+    }
+
+    /// Ends this member's feeds, so that others get its deliveries without the leader's timeout.
+    fn hand_over(&self) {
+        let replicas = self.replicas();
+        replicas.iter().for_each(|host| host.feed.close("the member stops"));
+        let deadline = Instant::now() + self.cluster.node.answer_timeout();
+        let is_ending =
+            |host: &Arc<VirtualHostReplica>| host.own_feed().is_some() && !host.replica.is_cut_off();
+        while replicas.iter().any(is_ending) && Instant::now() < deadline {
+            std::thread::sleep(HANDOVER_INTERVAL);
+        }
+    }
+
+    fn stop(&self) {
+        self.cluster.node.peers.set_tunnels(Purpose::Streams, None);
+        self.exports.stop();
+    }
+}

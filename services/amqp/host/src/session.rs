@@ -1,0 +1,272 @@
+//! Serves an open connection on a member with a replica. Its socket is the client's own, or a stream from the
+//! member that [relays](crate::relay) it.
+
+use std::collections::VecDeque;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use quorate_amqp::{Connection, Rights, Settings};
+use quorate_amqp_wire::Method;
+use quorate_budget::{Client, Tenant};
+use quorate_kv::Auth;
+use quorate_kv::application::Privilege;
+use quorate_node::Cluster;
+use quorate_node::groups::GroupId;
+use quorate_protocol::layout;
+use quorate_queues::Action;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, sleep_until};
+
+use crate::buffers::Allowance;
+use crate::feed::Link;
+use crate::login::Login;
+use crate::service::AmqpService;
+
+const TICK: Duration = Duration::from_millis(500);
+
+/// A stopping member waits this long for a client to confirm that its connection is closed.
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The room for a read: at first, and after a read that has filled the smaller size.
+const SMALL_READ_BYTES: usize = 4 << 10;
+const LARGE_READ_BYTES: usize = 64 << 10;
+
+/// The result of a handshake.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Opening {
+    pub group: GroupId,
+    pub login: Login,
+    pub settings: Settings,
+    /// What the client has sent after `connection.open`.
+    pub input: Bytes,
+}
+
+layout!(struct Opening { group, login, settings, input });
+
+pub struct Session {
+    cluster: Arc<Cluster>,
+    link: Link,
+    connection: Connection,
+    login: Login,
+    privilege: Privilege,
+    /// The application's count of published messages, and their limit per second.
+    rate: Option<(Arc<Tenant>, u32)>,
+    /// The client is not read until then, because it is above its rate.
+    paused_until: Option<Instant>,
+    allowance: Allowance,
+    block_reason: Option<&'static str>,
+    /// The actions that are not submitted yet, because the first must [wait](Self::must_wait).
+    held: VecDeque<Action>,
+    input: BytesMut,
+    read_bytes: usize,
+    output: Vec<u8>,
+    written: usize,
+}
+
+impl Session {
+    /// # Errors
+    /// Returns why this member cannot serve the connection now.
+    pub fn open(service: &AmqpService, opening: Opening) -> Result<Session, &'static str> {
+        let Opening { group, login, settings, input } = opening;
+        let cluster = &service.cluster;
+        let link = Link::open(&service.serving_replica(group).ok_or("the member has no replica")?)?;
+        let auth = cluster.users().ok_or("the member stops")?;
+        let privilege = login.privilege(&auth, &link.host.name).ok_or("the user's rights have changed")?;
+        let mut connection = Connection::new(settings, cluster.node.now_ms());
+        connection.restrict(Rights { user: login.user.clone(), privilege });
+        let mut session = Session {
+            cluster: Arc::clone(cluster),
+            link,
+            connection,
+            login,
+            privilege,
+            rate: None,
+            paused_until: None,
+            allowance: service.buffers.allowance(),
+            block_reason: None,
+            held: VecDeque::new(),
+            input: input.into(),
+            read_bytes: SMALL_READ_BYTES,
+            output: Vec::new(),
+            written: 0,
+        };
+        session.follow_rights(&auth);
+        Ok(session)
+    }
+
+    /// Serves the client until its connection ends. When `stop` completes, it is closed with 320.
+    pub async fn run(mut self, socket: impl AsyncRead + AsyncWrite, stop: impl Future) -> io::Result<()> {
+        let (mut reader, mut writer) = tokio::io::split(socket);
+        let mut stop = pin!(stop);
+        let mut stop_at = None;
+        let mut timer = pin!(sleep_until(Instant::now() + TICK));
+        let mut overdraft = None;
+        loop {
+            self.advance();
+            if self.connection.is_finished() {
+                return Ok(());
+            }
+            if self.allowance.can_read() {
+                overdraft = None;
+            } else {
+                overdraft.get_or_insert_with(|| Box::pin(self.allowance.overdraft()));
+            }
+            let can_read = self.connection.can_read() && !self.is_paused();
+            let unwritten = &self.output[self.written..];
+            tokio::select! {
+                read = read(&mut reader, &mut self.input, self.read_bytes), if can_read => match read? {
+                    0 => return Ok(()),
+                    bytes => self.on_read(bytes),
+                },
+                written = write(&mut writer, unwritten), if !self.output.is_empty() => self.on_written(written?),
+                () = self.link.has_mail() => {}
+                Some(permit) = async { Some(overdraft.as_mut()?.await) } => {
+                    overdraft = None;
+                    self.allowance.overdraw(permit);
+                }
+                Some(()) = async { Some(sleep_until(self.paused_until?).await) } => self.paused_until = None,
+                _ = &mut stop, if stop_at.is_none() => {
+                    self.connection.shut_down("the member stops");
+                    timer.as_mut().reset(*stop_at.insert(Instant::now() + STOP_TIMEOUT));
+                }
+                () = &mut timer => {
+                    if stop_at.is_some() {
+                        return Ok(());
+                    }
+                    timer.as_mut().reset(Instant::now() + TICK);
+                    self.tick()?;
+                }
+            }
+        }
+    }
+
+    /// Does all that needs no waiting.
+    fn advance(&mut self) {
+        let mail = self.link.take_mail();
+        mail.events.into_iter().for_each(|event| self.connection.on_event(event));
+        if std::mem::replace(&mut self.block_reason, mail.block_reason) != mail.block_reason {
+            self.connection.set_block_reason(mail.block_reason);
+        }
+        mail.end.inspect(|why| self.connection.shut_down(why));
+        self.connection.receive(&mut self.input);
+        if self.output.is_empty() {
+            self.fill_output();
+            // Writing makes room for further replies.
+            self.connection.receive(&mut self.input);
+        }
+        self.submit();
+        self.allowance.update(self.connection.buffered_bytes(), self.connection.incoming_bytes());
+    }
+
+    fn fill_output(&mut self) {
+        let link = &self.link;
+        // After the end of the feed, a restore could have given a message's id to another.
+        let lock = || link.host.read().filter(|_| !link.has_ended());
+        let mut state = None;
+        self.connection.write(&mut self.output, |id| state.get_or_insert_with(lock).as_ref()?.message(id));
+        if self.output.is_empty() {
+            self.connection.on_flushed();
+        }
+    }
+
+    fn submit(&mut self) {
+        let actions = self.connection.take_actions();
+        if let Some((tenant, rate)) = self.rate.as_ref().filter(|_| !actions.is_empty()) {
+            let messages = actions.iter().filter(|action| matches!(action, Action::Publish { .. })).count();
+            let now = Instant::now();
+            let pause = tenant.charge(*rate, messages as u32, now.into_std());
+            self.paused_until =
+                self.paused_until.max((messages > 0 && !pause.is_zero()).then(|| now + pause));
+        }
+        self.held.extend(actions);
+        let ready = self.held.iter().take_while(|action| !self.must_wait(action)).count();
+        if ready > 0 {
+            self.link.submit(self.held.drain(..ready));
+        }
+    }
+
+    /// A client whose member has died reconnects, and declares its exclusive queue again. A refusal would end
+    /// its automatic recovery, so the declaration waits until the old feed ends or that member answers.
+    fn must_wait(&self, action: &Action) -> bool {
+        let Action::Method { method: Method::QueueDeclare(declare), .. } = action else { return false };
+        let owner = || self.link.host.read()?.member_of_owner(&declare.queue);
+        let is_silent = |member| !self.cluster.node.peers.is_responsive(member);
+        declare.exclusive && owner().is_some_and(|it| it.0 != self.cluster.member() && is_silent(it))
+    }
+
+    fn is_paused(&self) -> bool {
+        self.paused_until.is_some() || !self.allowance.can_read()
+    }
+
+    fn on_read(&mut self, bytes: usize) {
+        self.read_bytes = if bytes >= SMALL_READ_BYTES { LARGE_READ_BYTES } else { SMALL_READ_BYTES };
+        self.connection.on_read();
+    }
+
+    fn on_written(&mut self, bytes: usize) {
+        if self.written == self.output.len() {
+            self.output.clear();
+            self.written = 0;
+            return self.connection.on_flushed();
+        }
+        self.written += bytes;
+        self.connection.on_written();
+    }
+
+    fn tick(&mut self) -> io::Result<()> {
+        if self.allowance.tick(TICK.as_millis() as u64) {
+            return Err(io::Error::new(io::ErrorKind::OutOfMemory, "it holds too much memory for too long"));
+        }
+        if self.is_paused() {
+            self.connection.on_read();
+        }
+        self.connection.tick(self.cluster.node.now_ms());
+        self.cluster.users().inspect(|auth| self.follow_rights(auth));
+        // An idle connection keeps no large buffers.
+        if self.input.is_empty() {
+            self.input = BytesMut::new();
+            self.read_bytes = SMALL_READ_BYTES;
+        }
+        if self.output.is_empty() {
+            self.output = Vec::new();
+        }
+        Ok(())
+    }
+
+    fn follow_rights(&mut self, auth: &Auth) {
+        match self.login.privilege(auth, &self.link.host.name) {
+            None => return self.connection.shut_down("the login is no longer valid for this virtual host"),
+            Some(privilege) if privilege == self.privilege => {}
+            Some(privilege) => {
+                self.privilege = privilege;
+                self.connection.restrict(Rights { user: self.login.user.clone(), privilege });
+            }
+        }
+        let limited = auth.applications().by_login(&self.login.user).filter(|it| it.quota.rate != 0);
+        self.rate = limited.and_then(|application| {
+            let id = (application.id, "AMQP messages");
+            Some((Client::default().join(&self.cluster.node.tenants, id, 0)?, application.quota.rate))
+        });
+    }
+}
+
+async fn read(reader: &mut (impl AsyncRead + Unpin), input: &mut BytesMut, room: usize) -> io::Result<usize> {
+    if input.capacity() - input.len() < room / 4 {
+        input.reserve(room);
+    }
+    reader.read_buf(input).await
+}
+
+/// Writes some of the bytes, or flushes if there are none.
+async fn write(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<usize> {
+    if bytes.is_empty() {
+        return writer.flush().await.map(|()| 0);
+    }
+    match writer.write(bytes).await? {
+        0 => Err(io::ErrorKind::WriteZero.into()),
+        written => Ok(written),
+    }
+}

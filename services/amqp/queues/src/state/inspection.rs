@@ -1,0 +1,104 @@
+//! What operators see of a virtual host. Looking at a message does not deliver it.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use quorate_amqp_wire::{ShortString, Table};
+use quorate_kv::Storage;
+use quorate_protocol::{NodeId, layout};
+
+use super::VirtualHost;
+use super::records::QueueId;
+use crate::command::Message;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Census {
+    pub queues: u64,
+    pub connections: u64,
+    pub consumers: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueueSummary {
+    pub name: ShortString,
+    pub ready: u64,
+    pub unacknowledged: u64,
+    pub consumers: u64,
+    pub arguments: Table,
+    pub is_durable: bool,
+    pub is_exclusive: bool,
+    pub is_auto_delete: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BindingSummary {
+    pub exchange: ShortString,
+    pub routing_key: ShortString,
+    pub arguments: Table,
+}
+
+layout!(struct Census { queues, connections, consumers });
+layout!(struct QueueSummary {
+    name, ready, unacknowledged, consumers, arguments; flags is_durable, is_exclusive, is_auto_delete
+});
+layout!(struct BindingSummary { exchange, routing_key, arguments });
+
+impl<S: Storage> VirtualHost<S> {
+    pub fn census(&self) -> Census {
+        let clients = &self.content.clients;
+        Census {
+            queues: self.content.topology.queues.count() as u64,
+            connections: clients.connections.count() as u64,
+            consumers: clients.consumers.count() as u64,
+        }
+    }
+
+    /// Returns the queues from this name on, in order. The call visits all unacknowledged deliveries.
+    pub fn queues(&self, from: &str) -> impl Iterator<Item = QueueSummary> {
+        let mut unacknowledged = BTreeMap::<QueueId, u64>::new();
+        for channel in self.content.clients.channels.values() {
+            for reference in self.content.lists.iter(channel.unacknowledged) {
+                *unacknowledged.entry(reference.queue).or_default() += 1;
+            }
+        }
+        self.content.topology.queues_from(from).map(move |id| {
+            let queue = &self.content.topology.queues[id];
+            QueueSummary {
+                name: queue.name.clone(),
+                ready: self.content.lists.count(queue.ready) as u64,
+                unacknowledged: unacknowledged.get(&id).copied().unwrap_or(0),
+                consumers: self.content.clients.consumers_by_queue().count(id) as u64,
+                arguments: queue.arguments.clone(),
+                is_durable: queue.is_durable,
+                is_exclusive: queue.owner.is_some(),
+                is_auto_delete: queue.is_auto_delete,
+            }
+        })
+    }
+
+    pub fn bindings(&self, queue: &str) -> impl Iterator<Item = BindingSummary> {
+        let topology = &self.content.topology;
+        let bindings =
+            Vec::from_iter(topology.queue_named(queue).into_iter().flat_map(|id| topology.bindings_to(id)));
+        bindings.into_iter().map(|binding| BindingSummary {
+            exchange: topology.exchanges[binding.source].name.clone(),
+            routing_key: binding.routing_key.clone(),
+            arguments: binding.arguments.clone(),
+        })
+    }
+
+    /// Returns a queue's ready messages in the order of delivery, and whether each has been delivered before.
+    pub fn peek(&self, queue: &str) -> impl Iterator<Item = (Message, bool)> {
+        let topology = &self.content.topology;
+        let lists = topology.queue_named(queue).map(|id| topology.queues[id].ready);
+        let references = lists.into_iter().flat_map(|list| self.content.lists.iter(list));
+        references.filter_map(|reference| Some((self.message(reference.message)?, reference.is_redelivered)))
+    }
+
+    /// Returns the member whose connection has this exclusive queue.
+    pub fn member_of_owner(&self, queue: &str) -> Option<NodeId> {
+        let topology = &self.content.topology;
+        let owner = topology.queues[topology.queue_named(queue)?].owner?;
+        Some(self.content.clients.connections[owner].member)
+    }
+}

@@ -1,0 +1,179 @@
+//! Backup and restore. A backup has the records of one checkpoint, in the order in which they were written.
+//!
+//! A restore writes them to an empty virtual host, page by page, and loads them at its end. It then closes the
+//! saved connections, so their unacknowledged deliveries become ready again. Until then no feed is open.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_feed::FeedId;
+use quorate_kv::{self as kv, DeleteRange, KeyRange, Principal, Record, Storage};
+use quorate_protocol::codec::{Reader, Writer};
+use quorate_protocol::layout;
+
+use super::execution::STANDARD_EXCHANGES;
+use super::{Content, Replies, VirtualHost, keys};
+use crate::command::Entry;
+
+/// A change of the store, as a backup has it. No value deletes the key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SavedRecord {
+    key: Bytes,
+    value: Option<Bytes>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ImportStep {
+    /// `origin` identifies the backup. What an unfinished restore has written is discarded.
+    Begin {
+        origin: Bytes,
+    },
+    /// Pages are numbered from 0 within their attempt.
+    Page {
+        attempt: u64,
+        number: u64,
+        records: Vec<SavedRecord>,
+    },
+    Finish {
+        attempt: u64,
+        pages: u64,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportOutcome {
+    /// The step is done, and the restore goes on as this attempt.
+    Accepted { attempt: u64 },
+    /// This backup has been restored, now or earlier.
+    Finished,
+    /// The virtual host has queues, exchanges or bindings that are not from this backup.
+    NotEmpty,
+    /// A later attempt has begun, or a page is missing.
+    Superseded,
+    /// The records are not those of a virtual host.
+    Damaged,
+}
+
+/// The latest restore into a virtual host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Import {
+    origin: Bytes,
+    /// The index of the entry that has begun it.
+    attempt: u64,
+    pages: u64,
+    pub is_finished: bool,
+}
+
+layout!(struct SavedRecord { key, value });
+layout!(enum ImportStep "virtual host: step of a restore" {
+    0 => Begin { origin },
+    1 => Page { attempt, number, records },
+    2 => Finish { attempt, pages },
+});
+layout!(enum ImportOutcome "virtual host: outcome of a restore" {
+    0 => Accepted { attempt }, 1 => Finished, 2 => NotEmpty, 3 => Superseded, 4 => Damaged,
+});
+layout!(struct Import { origin, attempt, pages, is_finished });
+
+/// Chooses the records of a checkpoint that a backup has.
+#[derive(Debug, Default)]
+pub struct Export {
+    is_restoring: bool,
+}
+
+impl Export {
+    /// Must get all records, in the order of their revisions.
+    pub fn save(&mut self, record: Record) -> Option<SavedRecord> {
+        let (key, value) = match record {
+            Record::Put(record) => (record.key, Some(record.value)),
+            Record::Tombstone { key } => (key, None),
+        };
+        if key[..] == [keys::IMPORT] {
+            let import = value.clone().and_then(|value| Reader::whole::<Import>(value).ok());
+            self.is_restoring = import.is_some_and(|import| !import.is_finished);
+        }
+        is_saved(&key).then_some(SavedRecord { key, value })
+    }
+
+    /// Returns true if the records are only a part of a virtual host, because its restore has not finished.
+    pub fn is_partial(&self) -> bool {
+        self.is_restoring
+    }
+}
+
+/// Feeds belong to the members of one cluster, and their generations must never go back.
+fn is_saved(key: &[u8]) -> bool {
+    key.first().is_some_and(|kind| *kind != keys::FEED && (keys::COUNTERS..keys::IMPORT).contains(kind))
+}
+
+impl<S: Storage> VirtualHost<S> {
+    /// Returns true while a restore is unfinished. The entries of feeds then change nothing.
+    pub fn is_restoring(&self) -> bool {
+        self.content.import.as_ref().is_some_and(|import| !import.is_finished)
+    }
+
+    pub(crate) fn import(&mut self, index: u64, step: ImportStep, replies: Replies) -> ImportOutcome {
+        let running = self.content.import.clone().filter(|import| !import.is_finished);
+        let at = |attempt, pages| running.filter(|import| (import.attempt, import.pages) == (attempt, pages));
+        match step {
+            ImportStep::Begin { origin } => self.begin_import(index, &origin, replies),
+            ImportStep::Page { attempt, number, records } => {
+                let Some(import) = at(attempt, number) else { return ImportOutcome::Superseded };
+                if !records.iter().all(|record| is_saved(&record.key)) {
+                    return ImportOutcome::Damaged;
+                }
+                let latest = BTreeMap::from_iter(records.into_iter().map(|it| (it.key.to_vec(), it.value)));
+                self.commit(index, latest.into_iter().collect(), false);
+                self.set_import(index, Import { pages: number + 1, ..import });
+                ImportOutcome::Accepted { attempt }
+            }
+            ImportStep::Finish { attempt, pages } => match at(attempt, pages) {
+                Some(import) => self.finish_import(index, import, replies),
+                None => ImportOutcome::Superseded,
+            },
+        }
+    }
+
+    fn begin_import(&mut self, index: u64, origin: &[u8], mut replies: Replies) -> ImportOutcome {
+        let Content { import, topology, feeds, .. } = &self.content;
+        if topology.record_count() > STANDARD_EXCHANGES.len() {
+            let is_restored = import.as_ref().is_some_and(|import| import.origin == origin);
+            return if is_restored { ImportOutcome::Finished } else { ImportOutcome::NotEmpty };
+        }
+        for feed in Vec::from_iter(feeds.open()) {
+            self.end_feed(index, feed, &mut replies);
+        }
+        for (from, to) in [(keys::COUNTERS, keys::FEED), (keys::FEED + 1, keys::IMPORT)] {
+            let range = KeyRange { key: Vec::from([from]).into(), end: Vec::from([to]).into() };
+            let deletion = kv::Command::DeleteRange(DeleteRange { range, prev_kv: false });
+            self.store.execute_by(&Principal::Node, index, &deletion);
+        }
+        self.content = Content { feeds: core::mem::take(&mut self.content.feeds), ..Content::default() };
+        let origin = Bytes::copy_from_slice(origin);
+        self.set_import(index, Import { origin, attempt: index, pages: 0, is_finished: false });
+        ImportOutcome::Accepted { attempt: index }
+    }
+
+    fn finish_import(&mut self, index: u64, import: Import, mut replies: Replies) -> ImportOutcome {
+        let Ok(content) = Content::load_all(&self.store) else { return ImportOutcome::Damaged };
+        self.content = content;
+        self.set_import(index, Import { is_finished: true, ..import });
+        for member in self.content.clients.members() {
+            // Opening a feed closes the connections that the member had before.
+            let feed = self.content.feeds.next_id(member);
+            self.apply(index, Entry::Feed(quorate_feed::Entry::Open { feed, nonce: 0 }), replies.reborrow());
+            self.end_feed(index, feed, &mut replies);
+        }
+        ImportOutcome::Finished
+    }
+
+    fn end_feed(&mut self, index: u64, feed: FeedId, replies: &mut Replies) {
+        self.apply(index, Entry::Feed(quorate_feed::Entry::End { feed }), replies.reborrow());
+    }
+
+    fn set_import(&mut self, index: u64, import: Import) {
+        self.commit(index, Vec::from([(Vec::from([keys::IMPORT]), Some(Writer::whole(&import)))]), true);
+        self.content.import = Some(import);
+    }
+}
