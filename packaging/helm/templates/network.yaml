@@ -24,6 +24,7 @@ spec:
     - {name: client, port: 2379}
     - {name: s3, port: 9000}
     - {name: kafka, port: 9092}
+    - {name: amqp, port: 5672}
     {{- range until (int .Values.applicationPorts) }}
     - {name: app-{{ . }}, port: {{ add 12400 . }}}
     {{- end }}

@@ -1,5 +1,5 @@
 //! What a service implements to be part of backups. A *group* is what has one file in a run and one entry in
-//! its manifest: a keyspace, bucket, topic or cache.
+//! its manifest: a keyspace, bucket, topic, cache or virtual host.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -52,7 +52,7 @@ pub type Result<T, E = ClientError> = std::result::Result<T, E>;
 /// Back up the whole cluster to a folder; list, verify and prune backups
 ///
 /// Each backup in the folder is called a run. A run saves the cluster's settings and all keyspaces, access
-/// keys, buckets, topics and caches, while clients keep working. It copies only the objects and records that
+/// keys, buckets, topics, caches and virtual hosts, while clients keep working. It copies only the objects and records that
 /// are not yet in the folder.
 #[derive(Debug, Clone, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
@@ -60,7 +60,7 @@ pub struct Backup {
     /// The backup folder, which is created with mode 0700 if needed, or s3://BUCKET/PREFIX of another store
     #[arg(required = true)]
     dir: Option<PathBuf>,
-    /// Save only this keyspace, bucket, topic or cache, as NAME or KIND/NAME; can be repeated. `app/NAME` is
+    /// Save only this keyspace, bucket, topic, cache or vhost, as NAME or KIND/NAME; can be repeated. `app/NAME` is
     /// an application with all that it owns
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
@@ -73,7 +73,7 @@ enum Action {
     /// List the runs (backups) in a folder, or the contents of one run
     List {
         dir: PathBuf,
-        /// List the keyspaces, buckets, topics and caches of this run; `latest` is the newest run
+        /// List the contents of this run; `latest` is the newest run
         #[arg(long)]
         run: Option<String>,
     },

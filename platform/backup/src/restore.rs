@@ -38,8 +38,8 @@ pub struct Restore {
     /// The run (backup) to restore, as `quorate backup list` shows it
     #[arg(long, default_value = "latest")]
     run: String,
-    /// Restore only this keyspace, bucket, topic or cache; can be repeated. Write `keyspace/NAME`,
-    /// `bucket/NAME`, `topic/NAME` or `cache/NAME` if several share the name, `.keys` for the access keys,
+    /// Restore only this keyspace, bucket, topic, cache or vhost; can be repeated. Write KIND/NAME, such as
+    /// `topic/NAME`, if several share the name, `.keys` for the access keys,
     /// and `app/NAME` for an application with all that it owns
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
@@ -51,7 +51,7 @@ pub struct Restore {
     skip_damaged: bool,
 }
 
-/// The restore of one keyspace, bucket, topic or cache.
+/// The restore of one keyspace, bucket, topic, cache or virtual host.
 pub struct Task<'a> {
     pub session: &'a Session,
     pub entry: &'a pb::BackupEntry,

@@ -118,13 +118,14 @@ fn each_kind_has_names_of_its_own() {
     assert_eq!(directory.change(&all(GroupKind::Bucket, &["logs", "a.b"]), &[7, 8]), Ok(()));
     assert_eq!(directory.change(&all(GroupKind::Volume, &["0"]), &[7, 8]), Ok(()));
     assert_eq!(directory.change(&all(GroupKind::Shard, &["0"]), &[7, 8]), Ok(()));
+    assert_eq!(directory.change(&all(GroupKind::VirtualHost, &["logs"]), &[7, 8]), Ok(()));
     assert_eq!(directory.change(&all(GroupKind::Bucket, &["logs"]), &[7, 8]), Err(Error::Exists));
     assert_eq!(directory.change(&all(GroupKind::Keyspace, &["bucket/x"]), &[7]), Err(Error::BadName));
     let ids =
         |directory: &Directory, kind| Vec::from_iter(directory.of_kind(kind).map(|(_, group)| group.id));
     assert_eq!(
         GroupKind::ALL.map(|kind| ids(&directory, kind)),
-        [vec![2], vec![4, 3], vec![5], vec![6], vec![]]
+        [vec![2], vec![4, 3], vec![5], vec![6], vec![], vec![7]]
     );
 
     // A client of the keyspace API can pass any name to `Set` and `Delete`, so these changes must never match

@@ -137,7 +137,7 @@ pub struct Credential {
 /// The limits of an application. 0 means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quota {
-    /// The bytes in its keyspace, buckets and topics together.
+    /// The bytes in its keyspace, buckets, topics and virtual host together.
     pub bytes: u64,
     pub partitions: u32,
     pub buckets: u32,

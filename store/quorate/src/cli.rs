@@ -18,8 +18,8 @@ use crate::{dev, flags, manual, mirror, restore, setup};
 
 mod etcdctl_compat;
 
-/// One replicated cluster for keys, objects, topics and caches that speaks the protocols of etcd, S3, Kafka
-/// and Redis
+/// One replicated cluster for keys, objects, topics, caches and queues that speaks the protocols of etcd, S3,
+/// Kafka, Redis and RabbitMQ
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate",

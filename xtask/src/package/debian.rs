@@ -33,9 +33,10 @@ pub fn build(output: &Path, tree: &Path) -> Result<(), String> {
     let control = format!(
         "Package: quorate\nVersion: {}\nArchitecture: {}\nMaintainer: {MAINTAINER}\nInstalled-Size: {size}\n\
          Depends: {}, adduser\nSection: database\nPriority: optional\n\
-         Description: replicated cluster for keys, objects, topics and caches\n \
-         Quorate speaks the protocols of etcd, S3, Kafka and Redis. By default, a write\n \
-         is acknowledged once a majority of its replicas has it on disk.\n .\n \
+         Description: replicated cluster for keys, objects, topics, caches and queues\n \
+         Quorate speaks the protocols of etcd, S3, Kafka, Redis and RabbitMQ.\n \
+         By default, a write is acknowledged once a majority of its replicas has it\n \
+         on disk.\n .\n \
          One program is a member of the cluster, its command-line client, and a\n \
          peer-to-peer mirror for downloads and build caches.\n",
         VERSION.replace('-', "~"),

@@ -149,7 +149,7 @@ pub(crate) fn faults(condition: &Condition) -> [(&'static str, &'static str, boo
         ("low_space", "the disk is low on space", handicap.is_low_on_space),
         (
             "withdrawn",
-            "replicas of topics and caches have dropped out for lack of space",
+            "replicas of topics, caches and virtual hosts have dropped out for lack of space",
             withdrawn.iter().any(|group| !condition.has_failed(*group)),
         ),
         (

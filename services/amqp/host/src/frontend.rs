@@ -84,10 +84,7 @@ impl Frontend for AmqpFrontend {
             open.hold(client.begin_request());
             let ended = match opened {
                 Ok(Some(Destination::Here(session))) => session.run(socket, open.closing()).await,
-                Ok(Some(Destination::Elsewhere(stream))) => tokio::select! {
-                    ended = relay::copy(socket, stream) => ended,
-                    () = open.closing() => Ok(()),
-                },
+                Ok(Some(Destination::Elsewhere(stream))) => relay::copy(socket, stream, open.closing()).await,
                 refused => refused.map(drop),
             };
             match ended {

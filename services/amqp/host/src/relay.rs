@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Empty;
@@ -24,11 +25,11 @@ use quorate_node::peers::tunnel::{Purpose, Tunnel};
 use quorate_node::ports::socket::Socket;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Reader, Writer};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, copy_buf};
+use tokio::time::{sleep, timeout};
 
 use crate::service::AmqpService;
-use crate::session::{Opening, Session};
+use crate::session::{Opening, STOP_TIMEOUT, Session};
 
 /// What a stream that is not read can hold in each direction, at each end.
 const STREAM_WINDOW_BYTES: u32 = 128 << 10;
@@ -37,6 +38,9 @@ const STREAM_WINDOW_BYTES: u32 = 128 << 10;
 const TUNNEL_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 const COPY_BYTES: usize = 16 << 10;
+
+/// How long a stream stays open after its client has closed the socket.
+const LINGER: Duration = Duration::from_secs(10);
 
 pub type Stream = TokioIo<Upgraded>;
 
@@ -122,21 +126,26 @@ impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for UntilF
     }
 }
 
-/// Copies both ways, until the other member has closed the stream. When the client closes its socket, what it
-/// has sent is still passed on.
-pub async fn copy(socket: Socket, stream: Stream) -> io::Result<()> {
+/// Copies both ways, until the other member has closed the stream. It does so when the requests end. They end
+/// early if `stop` completes, and the client is then told that the member stops.
+pub async fn copy(socket: Socket, stream: Stream, stop: impl Future) -> io::Result<()> {
     let (from_client, mut to_client) = tokio::io::split(socket);
     let (from_member, mut to_member) = tokio::io::split(stream);
-    let mut from_client = tokio::io::BufReader::with_capacity(COPY_BYTES, from_client);
-    let mut from_member = tokio::io::BufReader::with_capacity(COPY_BYTES, from_member);
+    let mut from_client = BufReader::with_capacity(COPY_BYTES, from_client);
+    let mut from_member = BufReader::with_capacity(COPY_BYTES, from_member);
     let requests = async {
-        tokio::io::copy_buf(&mut from_client, &mut to_member).await?;
-        to_member.shutdown().await?;
-        std::future::pending().await
+        let is_stopping = tokio::select! {
+            copied = copy_buf(&mut from_client, &mut to_member) => copied.map(|_| false)?,
+            _ = stop => true,
+        };
+        _ = timeout(STOP_TIMEOUT, to_member.shutdown()).await;
+        // The other member may still be reading what the client has sent.
+        sleep(if is_stopping { STOP_TIMEOUT } else { LINGER }).await;
+        Ok(())
     };
     tokio::select! {
         ended = requests => ended,
-        ended = tokio::io::copy_buf(&mut from_member, &mut to_client) => ended.map(drop),
+        ended = copy_buf(&mut from_member, &mut to_client) => ended.map(drop),
     }
 }
 
@@ -171,7 +180,8 @@ async fn serve_stream(service: &AmqpService, request: Request<Incoming>) -> io::
     let opening = Reader::whole(receive(&mut stream).await?).map_err(io::Error::other)?;
     let opened = Session::open(service, opening);
     send(&mut stream, opened.as_ref().map_or_else(|why| why.as_bytes(), |_| &[])).await?;
-    let Ok(session) = opened else { return Ok(()) };
+    let Ok(mut session) = opened else { return Ok(()) };
+    session.is_relayed = true;
     session.run(stream, service.cluster.node.shutdown.draining()).await
 }
 

@@ -28,7 +28,7 @@ use crate::service::AmqpService;
 const TICK: Duration = Duration::from_millis(500);
 
 /// A stopping member waits this long for a client to confirm that its connection is closed.
-const STOP_TIMEOUT: Duration = Duration::from_millis(500);
+pub const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The room for a read: at first, and after a read that has filled the smaller size.
 const SMALL_READ_BYTES: usize = 4 << 10;
@@ -51,6 +51,8 @@ pub struct Session {
     link: Link,
     connection: Connection,
     login: Login,
+    /// The users from which `privilege` and `rate` are taken.
+    auth: Arc<Auth>,
     privilege: Privilege,
     /// The application's count of published messages, and their limit per second.
     rate: Option<(Arc<Tenant>, u32)>,
@@ -64,6 +66,8 @@ pub struct Session {
     read_bytes: usize,
     output: Vec<u8>,
     written: usize,
+    /// If true, the end of the input can also mean that the relaying member stops.
+    pub is_relayed: bool,
 }
 
 impl Session {
@@ -82,6 +86,7 @@ impl Session {
             link,
             connection,
             login,
+            auth,
             privilege,
             rate: None,
             paused_until: None,
@@ -92,8 +97,9 @@ impl Session {
             read_bytes: SMALL_READ_BYTES,
             output: Vec::new(),
             written: 0,
+            is_relayed: false,
         };
-        session.follow_rights(&auth);
+        session.take_rate();
         Ok(session)
     }
 
@@ -101,12 +107,18 @@ impl Session {
     pub async fn run(mut self, socket: impl AsyncRead + AsyncWrite, stop: impl Future) -> io::Result<()> {
         let (mut reader, mut writer) = tokio::io::split(socket);
         let mut stop = pin!(stop);
-        let mut stop_at = None;
+        let mut must_stop = false;
+        let mut is_stopping = false;
         let mut timer = pin!(sleep_until(Instant::now() + TICK));
         let mut overdraft = None;
+        let mut has_input_ended = false;
         loop {
+            if (must_stop || has_input_ended) && !std::mem::replace(&mut is_stopping, true) {
+                self.connection.shut_down("the member stops");
+                timer.as_mut().reset(Instant::now() + STOP_TIMEOUT);
+            }
             self.advance();
-            if self.connection.is_finished() {
+            if self.connection.is_finished() || has_input_ended && self.output.is_empty() {
                 return Ok(());
             }
             if self.allowance.can_read() {
@@ -114,10 +126,11 @@ impl Session {
             } else {
                 overdraft.get_or_insert_with(|| Box::pin(self.allowance.overdraft()));
             }
-            let can_read = self.connection.can_read() && !self.is_paused();
+            let can_read = self.connection.can_read() && !self.is_paused() && !has_input_ended;
             let unwritten = &self.output[self.written..];
             tokio::select! {
                 read = read(&mut reader, &mut self.input, self.read_bytes), if can_read => match read? {
+                    0 if self.is_relayed => has_input_ended = true,
                     0 => return Ok(()),
                     bytes => self.on_read(bytes),
                 },
@@ -128,12 +141,9 @@ impl Session {
                     self.allowance.overdraw(permit);
                 }
                 Some(()) = async { Some(sleep_until(self.paused_until?).await) } => self.paused_until = None,
-                _ = &mut stop, if stop_at.is_none() => {
-                    self.connection.shut_down("the member stops");
-                    timer.as_mut().reset(*stop_at.insert(Instant::now() + STOP_TIMEOUT));
-                }
+                _ = &mut stop, if !must_stop => must_stop = true,
                 () = &mut timer => {
-                    if stop_at.is_some() {
+                    if is_stopping {
                         return Ok(());
                     }
                     timer.as_mut().reset(Instant::now() + TICK);
@@ -151,6 +161,9 @@ impl Session {
             self.connection.set_block_reason(mail.block_reason);
         }
         mail.end.inspect(|why| self.connection.shut_down(why));
+        if !self.input.is_empty() {
+            self.follow_rights();
+        }
         self.connection.receive(&mut self.input);
         if self.output.is_empty() {
             self.fill_output();
@@ -224,7 +237,7 @@ impl Session {
             self.connection.on_read();
         }
         self.connection.tick(self.cluster.node.now_ms());
-        self.cluster.users().inspect(|auth| self.follow_rights(auth));
+        self.follow_rights();
         // An idle connection keeps no large buffers.
         if self.input.is_empty() {
             self.input = BytesMut::new();
@@ -236,8 +249,10 @@ impl Session {
         Ok(())
     }
 
-    fn follow_rights(&mut self, auth: &Auth) {
-        match self.login.privilege(auth, &self.link.host.name) {
+    fn follow_rights(&mut self) {
+        let Some(auth) = self.cluster.users().filter(|auth| !Arc::ptr_eq(auth, &self.auth)) else { return };
+        self.auth = auth;
+        match self.login.privilege(&self.auth, &self.link.host.name) {
             None => return self.connection.shut_down("the login is no longer valid for this virtual host"),
             Some(privilege) if privilege == self.privilege => {}
             Some(privilege) => {
@@ -245,7 +260,11 @@ impl Session {
                 self.connection.restrict(Rights { user: self.login.user.clone(), privilege });
             }
         }
-        let limited = auth.applications().by_login(&self.login.user).filter(|it| it.quota.rate != 0);
+        self.take_rate();
+    }
+
+    fn take_rate(&mut self) {
+        let limited = self.auth.applications().by_login(&self.login.user).filter(|it| it.quota.rate != 0);
         self.rate = limited.and_then(|application| {
             let id = (application.id, "AMQP messages");
             Some((Client::default().join(&self.cluster.node.tenants, id, 0)?, application.quota.rate))

@@ -187,6 +187,7 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
         .prop_map(DirectoryChange::Balancing),
         Just(DirectoryChange::Initialized),
         strategy!(DirectoryChange::BackedUp { begun_ms }),
+        strategy!(DirectoryChange::SetGroup { id, replicas, quota_bytes }),
         administration::trash_change().prop_map(DirectoryChange::Trash),
         (strategy!(Move { id, generation }), vec(any::<u64>(), 0..3))
             .prop_map(|(during, voters)| DirectoryChange::Sources { during, voters }),

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{Context, incomplete, run_repeatable};
 use environment::Environment;
 
-/// Create and administer applications: one identity with its own keyspace, buckets, topics and cache
+/// Create and administer applications: one identity with its own keyspace, buckets, topics, cache and queues
 #[derive(Debug, Clone, clap::Args)]
 pub struct Applications {
     #[command(subcommand)]
@@ -65,7 +65,7 @@ enum Action {
         name: String,
         #[arg(value_parser = ["read", "write", "admin"])]
         privilege: String,
-        /// KIND is keyspace, bucket, topic, group, transaction or cache. A final * makes NAME a prefix
+        /// KIND is keyspace, bucket, topic, group, transaction, cache or vhost. A final * makes NAME a prefix
         #[arg(value_name = "KIND/NAME", value_parser = parse_resource)]
         resource: pb::ResourceGrant,
     },
@@ -83,7 +83,7 @@ enum Action {
 #[derive(Debug, Clone, clap::Args)]
 #[group(required = true, multiple = true)]
 struct Quota {
-    /// Size of its keyspace, buckets and topics together, such as 10GB
+    /// Size of its keyspace, buckets, topics and queues together, such as 10GB
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     bytes: Option<u64>,
     /// Partitions of all its topics

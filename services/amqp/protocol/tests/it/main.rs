@@ -1,5 +1,6 @@
 //! Connections and a virtual host together, driven by the bytes of clients.
 
+mod backup;
 mod client;
 mod cluster;
 mod connections;
@@ -7,4 +8,5 @@ mod differential;
 mod failover;
 mod handshake;
 mod queues;
+mod rights;
 mod simulation;
