@@ -1,13 +1,15 @@
 //! An open connection. It turns frames into actions for the log, and replies into frames.
 //!
-//! It does not know which channels are open or what a method means: the virtual host decides that. Even an
-//! error that it finds itself goes through the log, so that the client first gets the earlier replies.
+//! It gathers transactions, but otherwise does not know which channels are open or what a method means: the
+//! virtual host decides that. Even an error that it finds itself goes through the log, so that the client
+//! first gets the earlier replies.
 //!
 //! It stops reading while too many of its actions are pending, or too many replies are unwritten. So its
 //! memory is bounded, and it cannot fill the feed that it shares with the member's other connections.
 
 mod assembly;
 mod outbox;
+mod transactions;
 
 use alloc::vec::Vec;
 use core::fmt::Display;
@@ -23,6 +25,8 @@ use crate::multiplexer::Event;
 use assembly::Assembly;
 pub use assembly::MAX_MESSAGE_BYTES;
 use outbox::{Deliveries, Outbox};
+use transactions::Transactions;
+pub use transactions::{MAX_TRANSACTION_BYTES, MAX_TRANSACTION_OPERATIONS};
 
 /// A connection that is closing is dropped when it has written nothing for this long. A busy client needs the
 /// time to read why it is closed.
@@ -57,6 +61,7 @@ pub struct Connection {
     settings: Settings,
     phase: Phase,
     assembly: Assembly,
+    transactions: Transactions,
     actions: Vec<Action>,
     pending_weight: usize,
     outbox: Outbox,
@@ -84,6 +89,7 @@ impl Connection {
             settings,
             phase: Phase::Running,
             assembly: Assembly::default(),
+            transactions: Transactions::default(),
             actions: Vec::new(),
             pending_weight: 0,
             outbox: Outbox::default(),
@@ -116,10 +122,14 @@ impl Connection {
         self.phase == Phase::Finished
     }
 
-    /// Returns the memory of unfinished messages, pending actions, unwritten replies, and the body that is
-    /// being written.
+    /// Returns the memory of unfinished messages and transactions, pending actions, unwritten replies, and
+    /// the body that is being written.
     pub fn buffered_bytes(&self) -> usize {
-        self.assembly.bytes() + self.pending_weight + self.outbox.reply_bytes() + self.outbox.body_bytes()
+        self.assembly.bytes()
+            + self.transactions.bytes()
+            + self.pending_weight
+            + self.outbox.reply_bytes()
+            + self.outbox.body_bytes()
     }
 
     /// Notes that bytes have arrived, even if they do not complete a frame.
@@ -166,6 +176,7 @@ impl Connection {
             Event::Reply { reply: Reply::Method(Method::ConnectionCloseOk(_)), .. } => self.confirm_close(),
             Event::Reply { channel, reply } => {
                 self.is_announced = true;
+                self.transactions.on_reply(channel, &reply);
                 self.outbox.push(channel, reply);
             }
         }
@@ -264,7 +275,11 @@ impl Connection {
         if let Some(Action::Method { channel: 0, method: Method::ConnectionClose(_) }) = action {
             self.phase = Phase::Ending { owes_close_ok: true };
         }
-        action.into_iter().for_each(|action| self.submit(action));
+        if let Some(action) = action
+            && let Some(action) = self.transactions.gather(action)?
+        {
+            self.submit(action);
+        }
         Ok(())
     }
 

@@ -26,7 +26,7 @@ const MIN_FRAME_MAX: u32 = 4 << 10;
 
 const OFFER: ConnectionTune = ConnectionTune { channel_max: 2047, frame_max: 128 << 10, heartbeat: 60 };
 
-const CAPABILITIES: [&str; 7] = [
+const CAPABILITIES: [&str; 9] = [
     "publisher_confirms",
     "exchange_exchange_bindings",
     "basic.nack",
@@ -34,6 +34,8 @@ const CAPABILITIES: [&str; 7] = [
     "connection.blocked",
     "authentication_failure_close",
     "per_consumer_qos",
+    "consumer_priorities",
+    "direct_reply_to",
 ];
 
 /// What the server says about itself.

@@ -17,6 +17,8 @@ mod connection;
 mod handshake;
 mod multiplexer;
 
-pub use connection::{CLOSE_TIMEOUT_MS, Connection, MAX_MESSAGE_BYTES};
+pub use connection::{
+    CLOSE_TIMEOUT_MS, Connection, MAX_MESSAGE_BYTES, MAX_TRANSACTION_BYTES, MAX_TRANSACTION_OPERATIONS,
+};
 pub use handshake::{Credentials, HANDSHAKE_TIMEOUT_MS, Handshake, Identity, Settings, Step};
 pub use multiplexer::{ConnectionKey, Event, Multiplexer};

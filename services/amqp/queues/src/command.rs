@@ -1,5 +1,7 @@
 //! The entries of a virtual host's log.
 
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 use quorate_amqp_wire::{Exception, Method, Properties, ShortString};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
@@ -8,8 +10,9 @@ use quorate_protocol::layout;
 /// What an action weighs besides its variable parts.
 const ACTION_OVERHEAD_BYTES: usize = 128;
 
-/// The first byte of [`Entry::Continue`]. The entries of feeds begin with lower ones.
+/// The first bytes of the leader's entries. The entries of feeds begin with lower ones.
 const CONTINUE_TAG: u8 = 128;
+const EXPIRE_TAG: u8 = 129;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
@@ -17,6 +20,11 @@ pub enum Entry {
     Feed(quorate_feed::Entry<Command>),
     /// The leader's entry, which executes deferred commands. Like every entry, it also continues the cleanup.
     Continue,
+    /// The leader's entry that brings the time. It starts and fires timers, and routes dead letters.
+    ///
+    /// `last_id` is the last id that the state had used when the leader read its clock. Only what has begun
+    /// by then gets this time as its start, so nothing expires early because the entry was slow.
+    Expire { now_ms: u64, last_id: u64 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +61,52 @@ pub enum Action {
     },
     /// The socket is closed. This is the last command of every connection.
     Disconnect,
+    /// A `tx.commit`, with everything that the connection has gathered for it.
+    Commit {
+        channel: u16,
+        operations: Vec<Operation>,
+    },
+}
+
+/// A part of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Publish {
+        is_mandatory: bool,
+        message: Message,
+    },
+    /// With `multiple`, settles all deliveries up to `tag`. The channel must hold the delivery `tag`.
+    Settle {
+        tag: u64,
+        multiple: bool,
+        settlement: Settlement,
+    },
+    /// Settles what the channel holds up to `last_tag`, which was its latest delivery when the client asked
+    /// to settle all.
+    SettleAll {
+        last_tag: u64,
+        settlement: Settlement,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Settlement {
+    Acknowledge,
+    Requeue,
+    Reject,
+}
+
+impl Settlement {
+    /// Returns the tag, the flag `multiple` and the meaning of a `basic.ack`, `basic.nack` or `basic.reject`.
+    pub fn of(method: &Method) -> Option<(u64, bool, Settlement)> {
+        let negative = |requeue| if requeue { Settlement::Requeue } else { Settlement::Reject };
+        match method {
+            Method::BasicAck(ack) => Some((ack.delivery_tag, ack.multiple, Settlement::Acknowledge)),
+            Method::BasicNack(nack) => Some((nack.delivery_tag, nack.multiple, negative(nack.requeue))),
+            Method::BasicReject(reject) => Some((reject.delivery_tag, false, negative(reject.requeue))),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,9 +124,17 @@ impl Action {
             Action::Publish { message, .. } => message.size(),
             Action::Method { method, .. } => method.variable_bytes(),
             Action::Raise { exception, .. } => exception.text.len(),
+            Action::Commit { operations, .. } => operations.iter().map(Operation::weight).sum(),
             Action::Connect { .. } | Action::Credit { .. } | Action::Disconnect => 0,
         };
         ACTION_OVERHEAD_BYTES + variable
+    }
+}
+
+impl Operation {
+    /// See [`Action::weight`].
+    pub fn weight(&self) -> usize {
+        ACTION_OVERHEAD_BYTES + if let Operation::Publish { message, .. } = self { message.size() } else { 0 }
     }
 }
 
@@ -88,6 +150,7 @@ impl Encode for Entry {
         match self {
             Entry::Feed(entry) => entry.encode(out),
             Entry::Continue => out.u8(CONTINUE_TAG),
+            Entry::Expire { now_ms, last_id } => (EXPIRE_TAG, (now_ms, last_id)).encode(out),
         }
     }
 }
@@ -96,6 +159,10 @@ impl Decode for Entry {
     fn decode(input: &mut Reader) -> Result<Self, Malformed> {
         match input.peek() {
             Some(CONTINUE_TAG) => input.u8().map(|_| Entry::Continue),
+            Some(EXPIRE_TAG) => {
+                input.u8()?;
+                Ok(Entry::Expire { now_ms: input.u64()?, last_id: input.u64()? })
+            }
             _ => Decode::decode(input).map(Entry::Feed),
         }
     }
@@ -109,7 +176,14 @@ layout!(enum Action "virtual host: action" {
     3 => Raise { channel in short, exception },
     4 => Credit { deliveries },
     5 => Disconnect,
+    6 => Commit { channel in short, operations },
 });
+layout!(enum Operation "virtual host: operation" {
+    0 => Publish { is_mandatory, message },
+    1 => Settle { tag, multiple, settlement },
+    2 => SettleAll { last_tag, settlement },
+});
+layout!(enum Settlement "virtual host: settlement" { 0 => Acknowledge, 1 => Requeue, 2 => Reject });
 layout!(struct Message { exchange, routing_key, properties, body });
 
 /// The layout of a `u16`.

@@ -1,5 +1,5 @@
-//! A virtual host as a [`Kind`] of group, and the leader's two duties: it ends the feeds of silent members,
-//! and proposes entries while work is pending.
+//! A virtual host as a [`Kind`] of group, and the leader's duties: it ends the feeds of silent members,
+//! proposes entries while work is pending, and brings the time into the log.
 
 use core::marker::PhantomData;
 
@@ -30,6 +30,19 @@ struct Leader {
     monitor: Monitor,
     /// An [`Entry::Continue`] is on its way. One at a time leaves room for the clients' entries between them.
     is_continuing: bool,
+    /// The same for an [`Entry::Expire`].
+    is_expiring: bool,
+}
+
+impl Leader {
+    /// Notes that an entry is no longer on its way.
+    fn on_ended(&mut self, entry: &Entry) {
+        match entry {
+            Entry::Continue => self.is_continuing = false,
+            Entry::Expire { .. } => self.is_expiring = false,
+            Entry::Feed(_) => {}
+        }
+    }
 }
 
 /// A member's periodic message to the leader that its feed is in use.
@@ -42,11 +55,18 @@ impl<S: Storage> VirtualHostKind<S> {
         VirtualHostKind { name, member, feed_timeout_ticks, leader: None, storage: PhantomData }
     }
 
-    fn propose_to_continue(&mut self, state: &VirtualHost<S>, context: &mut Context<Output>) {
-        if let Some(leader) = &mut self.leader
-            && !leader.is_continuing
-            && state.has_pending_work()
+    /// An entry that only tells the time waits for a tick, so that messages with a TTL do not double the
+    /// number of entries.
+    fn propose(&mut self, state: &VirtualHost<S>, is_tick: bool, context: &mut Context<Output>) {
+        let Some(leader) = &mut self.leader else { return };
+        // The clock reads 0 until the member has learned the time of a majority.
+        let now_ms = context.now.wall_us / 1_000;
+        if !leader.is_expiring && now_ms != 0 && (state.is_due(now_ms) || is_tick && state.needs_time(now_ms))
         {
+            leader.is_expiring = true;
+            context.proposals.push(Writer::whole(&Entry::Expire { now_ms, last_id: state.last_id() }));
+        }
+        if !leader.is_continuing && state.has_pending_work() {
             leader.is_continuing = true;
             context.proposals.push(Writer::whole(&Entry::Continue));
         }
@@ -64,13 +84,13 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
     }
 
     fn apply(&mut self, state: &mut Self::State, index: u64, entry: Entry, context: &mut Context<Output>) {
-        if let (Entry::Continue, Some(leader)) = (&entry, &mut self.leader) {
-            leader.is_continuing = false;
+        if let Some(leader) = &mut self.leader {
+            leader.on_ended(&entry);
         }
         let replies =
             Replies { virtual_host: &self.name, member: self.member, outputs: &mut context.outputs };
         state.apply(index, entry, replies);
-        self.propose_to_continue(state, context);
+        self.propose(state, false, context);
     }
 
     fn step(&mut self, _state: &Self::State, Report(feed): Report, _context: &mut Context<Output>) {
@@ -80,14 +100,20 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
     }
 
     fn on_role(&mut self, state: &Self::State, context: &mut Context<Output>) {
-        let leader = Leader { monitor: Monitor::new(self.feed_timeout_ticks), is_continuing: false };
+        let leader = Leader {
+            monitor: Monitor::new(self.feed_timeout_ticks),
+            is_continuing: false,
+            is_expiring: false,
+        };
         self.leader = context.is_established.then_some(leader);
-        self.propose_to_continue(state, context);
+        self.propose(state, true, context);
     }
 
     fn on_dropped(&mut self, _state: &Self::State, proposal: Bytes) {
-        if let Some(leader) = &mut self.leader {
-            leader.is_continuing &= proposal != Writer::whole(&Entry::Continue);
+        if let Some(leader) = &mut self.leader
+            && let Ok(entry) = Reader::whole(proposal)
+        {
+            leader.on_ended(&entry);
         }
     }
 
@@ -95,10 +121,11 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
         let Some(leader) = &mut self.leader else { return };
         let end = |feed| Writer::whole(&Entry::Feed(quorate_feed::Entry::End { feed }));
         context.proposals.extend(leader.monitor.tick(state.feeds()).into_iter().map(end));
-        self.propose_to_continue(state, context);
+        self.propose(state, true, context);
     }
 
     fn is_active(&self, state: &Self::State) -> bool {
-        self.leader.is_some() && (state.has_pending_work() || state.feeds().open().next().is_some())
+        self.leader.is_some()
+            && (state.has_pending_work() || state.has_deadlines() || state.feeds().open().next().is_some())
     }
 }

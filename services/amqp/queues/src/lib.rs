@@ -14,13 +14,18 @@ extern crate alloc;
 
 mod arguments;
 mod command;
+mod deaths;
+mod drops;
 mod kind;
 pub mod limits;
 mod matching;
 mod output;
+mod rules;
 mod state;
+mod stored;
 
-pub use command::{Action, Command, Entry, Message};
+pub use command::{Action, Command, Entry, Message, Operation, Settlement};
+pub use drops::DropReason;
 pub use kind::{Report, VirtualHostKind};
 pub use output::{Delivery, MessageId, Output, Reply, Request};
-pub use state::{Usage, VirtualHost};
+pub use state::{REPLY_TO, Usage, VirtualHost};

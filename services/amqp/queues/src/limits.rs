@@ -12,10 +12,17 @@ pub const DELIVERY_OVERHEAD_BYTES: u64 = 256;
 /// The work after which an entry [defers](crate::Output::Executed) its further commands. A command, a
 /// delivery, a step of routing, and each reference or record that is added or removed count as one.
 ///
-/// `Connect` is never deferred, and no command is interrupted. The longest are a fan-out to all queues, and
-/// the end of a connection that has many exclusive queues or deliveries. The end of a feed ends all its
-/// connections at once.
+/// `Connect` is never deferred, and no command is interrupted. The longest are a fan-out to all queues, a
+/// transaction, and the end of a connection that has many exclusive queues or deliveries. The end of a feed
+/// ends all its connections at once.
 pub const ENTRY_WORK: usize = 20_000;
+
+/// Copying this much of a message into its dead letter counts as one unit of [work](ENTRY_WORK).
+pub const COPY_WORK_BYTES: usize = 256;
+
+/// The header `x-death` keeps this many pairs of a queue and a reason. A dead letter that has passed so many
+/// without a rejection is taken for a cycle.
+pub const MAX_DEATHS: usize = 100;
 
 /// A virtual host is full while its deferred commands weigh this much.
 pub const MAX_BACKLOG_BYTES: u64 = 64 << 20;
@@ -55,9 +62,25 @@ pub const UNACKNOWLEDGED: Limit = Limit {
     code: ReplyCode::PreconditionFailed,
 };
 
-/// The exchanges, bindings and prefixes of topic patterns that routing one message may visit.
+/// The exchanges, bindings and prefixes of topic patterns that routing one message, or all the messages of a
+/// transaction, may visit.
 pub const ROUTING_STEPS: Limit =
     Limit { max: 1_000_000, unit: "steps to route one message", code: ReplyCode::PreconditionFailed };
+
+/// Comparing this much of a binding's arguments with a message's headers counts as a step of routing.
+pub const HEADER_STEP_BYTES: usize = 16;
+
+/// The arguments of all bindings of headers exchanges together. A message may have to be compared with all.
+pub const HEADER_BINDING_BYTES: Limit = Limit {
+    max: 6 << 20,
+    unit: "bytes in bindings of headers exchanges",
+    code: ReplyCode::PreconditionFailed,
+};
+
+// Without topic patterns, no topology can make a message with one routing key exceed the steps.
+const _: () = assert!(
+    EXCHANGES.max + BINDINGS.max + HEADER_BINDING_BYTES.max / HEADER_STEP_BYTES as u64 <= ROUTING_STEPS.max
+);
 
 /// The arguments of all exchanges, queues and bindings together.
 pub const ARGUMENT_BYTES: Limit =

@@ -1,7 +1,7 @@
 //! What a replica tells its own member. It has no outputs for the connections of other members.
 
 use quorate_amqp_wire::method::{BasicDeliver, BasicGetOk};
-use quorate_amqp_wire::{Method, ShortString};
+use quorate_amqp_wire::{Method, ShortString, Table, Value};
 use quorate_feed::Feed;
 use quorate_protocol::layout;
 
@@ -43,6 +43,8 @@ pub struct Delivery {
     pub tag: u64,
     pub is_redelivered: bool,
     pub message: MessageId,
+    /// The value of the header `x-delivery-count`, if the message gets it.
+    pub delivery_count: Option<u32>,
 }
 
 /// How the client has asked for a delivery.
@@ -53,6 +55,16 @@ pub enum Request {
 }
 
 impl Delivery {
+    /// Adds the headers that belong to this delivery, and not to the stored message.
+    pub fn annotate(&self, message: &mut Message) {
+        let Some(count) = self.delivery_count else { return };
+        let name = &b"x-delivery-count"[..];
+        let headers = message.properties.headers();
+        let others = headers.fields().filter(|(other, _)| *other != name);
+        let headers: Table = others.chain([(name, Value::I64(count.into()))]).collect();
+        message.properties = message.properties.with_headers(&headers.sorted());
+    }
+
     pub fn into_method(self, message: &Message) -> Method {
         let Delivery { tag: delivery_tag, is_redelivered: redelivered, .. } = self;
         let exchange = message.exchange.clone();

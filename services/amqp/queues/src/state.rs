@@ -9,38 +9,50 @@
 //! | [`topology`] | exchanges, queues and bindings |
 //! | [`clients`] | connections, channels and consumers |
 //! | [`lists`], [`messages`] | references to messages, and the messages |
+//! | [`arrivals`], [`timers`] | when messages have arrived, and what must happen at which time |
+//! | [`letters`] | the dead letters that are yet to be routed |
 //! | [`execution`], [`backlog`] | the commands, and those that wait for a later entry |
 
+mod arrivals;
 mod backlog;
 mod clients;
 mod execution;
 mod keys;
+mod letters;
 mod lists;
 mod messages;
 mod records;
 mod restore;
 mod routing;
+mod timers;
 mod topology;
+mod turns;
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_feed::Feeds;
 use quorate_kv::{self as kv, DeleteRange, KeyRange, Op, Principal, Put, State, Storage, Txn};
-use quorate_protocol::codec::{Reader, Writer};
+use quorate_protocol::codec::Writer;
 use quorate_protocol::layout;
 
 use crate::command::{Entry, Message};
+use crate::drops::DropReason;
 use crate::limits::{MAX_BACKLOG_BYTES, MAX_REFERENCES};
 use crate::output::MessageId;
+use arrivals::Arrivals;
 use backlog::Backlog;
 use clients::Clients;
 use execution::Execution;
+pub use execution::REPLY_TO;
 pub(crate) use execution::Replies;
-use lists::Lists;
+use letters::Letters;
+use lists::{Lists, Reference};
 use messages::Messages;
 use records::Writes;
+use timers::Timers;
 use topology::Topology;
 
 /// A virtual host needs no history. Its store is compacted when it has this many revisions, or when about
@@ -65,6 +77,26 @@ struct Content {
     lists: Lists,
     messages: Messages,
     backlog: Backlog,
+    arrivals: Arrivals,
+    timers: Timers,
+    letters: Letters,
+}
+
+impl Content {
+    /// Counts a reference that is about to enter a list. One that only moves between lists stays counted.
+    fn retain(&mut self, reference: &Reference) {
+        self.messages.retain(reference.message);
+        self.arrivals.add(reference);
+    }
+
+    fn release(&mut self, reference: &Reference) {
+        self.messages.release(reference.message);
+        self.arrivals.remove(reference);
+    }
+
+    fn references(&self) -> u64 {
+        self.lists.references() + self.letters.count() as u64
+    }
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -73,16 +105,22 @@ struct Counters {
     last_id: u64,
     /// What has been rewritten or freed since the last compaction.
     obsolete_bytes: u64,
-    /// The id of the connection whose deferred commands have had the last turn.
-    last_resumed: u64,
+    /// The time of the last [`Entry::Expire`]. It can decrease, so the next entry corrects a wrong clock.
+    now_ms: u64,
+    dropped: BTreeMap<DropReason, u64>,
+    dead_lettered: BTreeMap<DropReason, u64>,
 }
 
-layout!(struct Counters { last_id, obsolete_bytes, last_resumed });
+layout!(struct Counters { last_id, obsolete_bytes, now_ms, dropped, dead_lettered });
 
 impl Counters {
     fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
+    }
+
+    fn count_dropped(&mut self, reason: DropReason, messages: u64) {
+        *self.dropped.entry(reason).or_default() += messages;
     }
 }
 
@@ -118,19 +156,53 @@ impl<S: Storage> VirtualHost<S> {
     }
 
     pub fn usage(&self) -> Usage {
-        let Content { messages, lists, backlog, .. } = &self.content;
+        let Content { messages, backlog, .. } = &self.content;
         Usage {
             messages: messages.count(),
             message_bytes: messages.bytes(),
-            references: lists.references(),
+            references: self.content.references(),
             backlog_bytes: backlog.bytes(),
         }
     }
 
     /// Reads a message from the store. Returns `None` if it has been freed.
     pub fn message(&self, id: MessageId) -> Option<Message> {
-        let key = keys::message(id, self.content.messages.size(id)?);
-        Reader::whole(self.store.at(&key, self.store.revision())?.value).ok()
+        Some(self.content.messages.read(id, &|key| read(&self.store, key))?.message)
+    }
+
+    /// Returns how many messages the virtual host has ever dropped for a reason, without making dead letters
+    /// of them. A message counts for each of its queues.
+    pub fn dropped(&self, reason: DropReason) -> u64 {
+        self.content.counters.dropped.get(&reason).copied().unwrap_or(0)
+    }
+
+    /// Returns how many dead letters it has ever made for a reason. One that no queue takes then also counts
+    /// as [dropped](Self::dropped), for the reason of that.
+    pub fn dead_lettered(&self, reason: DropReason) -> u64 {
+        self.content.counters.dead_lettered.get(&reason).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn last_id(&self) -> u64 {
+        self.content.counters.last_id
+    }
+
+    pub(crate) fn has_deadlines(&self) -> bool {
+        !self.content.timers.is_empty() || self.is_due(u64::MAX) || self.needs_time(u64::MAX)
+    }
+
+    /// Returns true if an [`Entry::Expire`] would fire a timer or route a dead letter.
+    pub(crate) fn is_due(&self, now_ms: u64) -> bool {
+        self.content.letters.next().is_some() || self.content.timers.next_due(now_ms).is_some()
+    }
+
+    /// Returns true if something waits for its start, or if the state's time misjudges whether a message has
+    /// expired. That message may be held, or far from its queue's head, but must not be delivered from now
+    /// on.
+    pub(crate) fn needs_time(&self, now_ms: u64) -> bool {
+        let Content { counters, arrivals, timers, .. } = &self.content;
+        arrivals.has_untimed()
+            || timers.next_unstarted(u64::MAX).is_some()
+            || arrivals.has_deadline_between(counters.now_ms, now_ms)
     }
 
     pub(crate) fn has_pending_work(&self) -> bool {
@@ -139,8 +211,14 @@ impl<S: Storage> VirtualHost<S> {
     }
 
     pub(crate) fn apply(&mut self, index: u64, entry: Entry, replies: Replies) {
-        let Some(mut writes) = Execution::new(&mut self.content, replies).run(entry) else { return };
-        let Content { counters, topology, clients, lists, messages, backlog, .. } = &mut self.content;
+        let store = |key: &[u8]| read(&self.store, key);
+        let Some(mut writes) = Execution::new(&mut self.content, &store, replies).run(entry) else { return };
+        let Content {
+            counters, topology, clients, lists, messages, backlog, arrivals, timers, letters, ..
+        } = &mut self.content;
+        arrivals.flush(&mut writes);
+        timers.flush(&mut writes);
+        letters.flush(&mut writes);
         topology.flush(&mut writes);
         clients.flush(&mut writes);
         lists.flush(&mut writes);
@@ -172,6 +250,10 @@ impl<S: Storage> VirtualHost<S> {
             );
         }
     }
+}
+
+fn read<S: Storage>(store: &State<S>, key: &[u8]) -> Option<Bytes> {
+    store.at(key, store.revision()).map(|record| record.value)
 }
 
 /// Compares everything but the stores.

@@ -22,4 +22,4 @@ pub use field::{ShortString, SyntaxError};
 pub use frame::Frame;
 pub use method::{Method, MethodError, MethodId};
 pub use properties::Properties;
-pub use table::{Fields, Items, MAX_DEPTH, Table, Value};
+pub use table::{Array, Fields, Items, MAX_DEPTH, Table, Value};

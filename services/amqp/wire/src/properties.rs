@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::field::{Field, Reader, SyntaxError, Writer};
+use crate::field::{Field, Reader, ShortString, SyntaxError, Writer};
 use crate::table::Table;
 
 #[derive(Clone, Copy)]
@@ -37,6 +37,7 @@ const TYPES: [Type; 14] = [
 ];
 
 const HEADERS: usize = 2;
+const PRIORITY: usize = 4;
 const REPLY_TO: usize = 6;
 const EXPIRATION: usize = 7;
 const USER_ID: usize = 11;
@@ -71,6 +72,10 @@ impl Properties {
         self.values()[HEADERS].and_then(|fields| Table::decode(fields).ok()).unwrap_or_default()
     }
 
+    pub fn priority(&self) -> Option<u8> {
+        self.values()[PRIORITY]?.first().copied()
+    }
+
     pub fn reply_to(&self) -> Option<&[u8]> {
         self.values()[REPLY_TO]
     }
@@ -85,8 +90,20 @@ impl Properties {
 
     /// Returns these properties with other headers.
     pub fn with_headers(&self, headers: &Table) -> Properties {
+        self.with(HEADERS, Some(headers.as_bytes()))
+    }
+
+    pub fn with_reply_to(&self, reply_to: &ShortString) -> Properties {
+        self.with(REPLY_TO, Some(reply_to.as_bytes()))
+    }
+
+    pub fn without_expiration(&self) -> Properties {
+        self.with(EXPIRATION, None)
+    }
+
+    fn with(&self, property: usize, value: Option<&[u8]>) -> Properties {
         let mut values = self.values();
-        values[HEADERS] = Some(headers.as_bytes());
+        values[property] = value;
         let mut bytes = Vec::new();
         let mut out = Writer::new(&mut bytes);
         let present = (0..TYPES.len()).filter(|at| values[*at].is_some());

@@ -52,6 +52,25 @@ pub struct Fields<'a>(&'a [u8]);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Items<'a>(&'a [u8]);
 
+/// An array that owns its values, for building a [`Value::Array`].
+#[derive(Clone, Debug, Default)]
+pub struct Array(Vec<u8>);
+
+impl Array {
+    pub fn items(&self) -> Items<'_> {
+        Items(&self.0)
+    }
+}
+
+impl<'a> FromIterator<Value<'a>> for Array {
+    fn from_iter<I: IntoIterator<Item = Value<'a>>>(items: I) -> Array {
+        let mut bytes = Vec::new();
+        let mut out = Writer::new(&mut bytes);
+        items.into_iter().for_each(|item| item.write(&mut out));
+        Array(bytes)
+    }
+}
+
 impl Table {
     /// Checks and copies the encoded fields of a table, which exclude its length.
     ///

@@ -106,11 +106,12 @@ impl Outbox {
                     }
                     Reply::Return(message) => Some(Body::begin(out, channel, &no_route(&message), message)),
                     Reply::Delivery(delivery) => {
-                        let Some(message) = read(delivery.message) else { return false };
+                        let Some(mut message) = read(delivery.message) else { return false };
                         let completes = Deliveries {
                             count: 1,
                             credit_bytes: DELIVERY_OVERHEAD_BYTES + message.size() as u64,
                         };
+                        delivery.annotate(&mut message);
                         Some(Body {
                             completes,
                             ..Body::begin(out, channel, &delivery.into_method(&message), message)

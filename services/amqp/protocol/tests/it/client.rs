@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use quorate_amqp_wire::frame::{self, PROTOCOL_HEADER};
 use quorate_amqp_wire::method::*;
-use quorate_amqp_wire::{Frame, Method, Properties, ShortString, Table, Value};
+use quorate_amqp_wire::{Array, Frame, Method, Properties, ShortString, Table, Value};
 
 use crate::cluster::Cluster;
 
@@ -21,6 +21,15 @@ impl Received {
     pub fn body(&self) -> &[u8] {
         &self.content.as_ref().expect("a method with content").1
     }
+
+    /// Returns the tables of the header `x-death`, the latest first.
+    pub fn deaths(&self) -> Vec<Table> {
+        let headers = self.content.as_ref().expect("a method with content").0.headers();
+        let Some(Value::Array(deaths)) = headers.get("x-death") else { return Vec::new() };
+        deaths
+            .map(|it| if let Value::Table(fields) = it { fields.collect() } else { panic!("{it:?}") })
+            .collect()
+    }
 }
 
 pub fn short(text: &str) -> ShortString {
@@ -33,10 +42,15 @@ pub fn table<const N: usize>(fields: [(&str, Value); N]) -> Table {
 
 /// Returns a table with one field, an array of strings.
 pub fn strings(name: &str, items: &[&str]) -> Table {
-    let item = |text: &&str| [&b"S"[..], &(text.len() as u32).to_be_bytes(), text.as_bytes()].concat();
-    let items: Vec<u8> = items.iter().flat_map(item).collect();
-    let length = (items.len() as u32).to_be_bytes();
-    Table::decode(&[&[name.len() as u8], name.as_bytes(), b"A", &length, &items].concat()).unwrap()
+    let items: Array = items.iter().copied().map(Value::from).collect();
+    table([(name, Value::Array(items.items()))])
+}
+
+pub fn properties(priority: Option<u8>, expiration: Option<&str>) -> Properties {
+    let flags = priority.map_or(0, |_| 0x08) | expiration.map_or(0, |_| 0x01);
+    let mut bytes = Vec::from_iter([flags, 0].into_iter().chain(priority));
+    bytes.extend(expiration.into_iter().flat_map(|text| [text.len() as u8].into_iter().chain(text.bytes())));
+    Properties::decode(bytes.into()).unwrap()
 }
 
 pub fn method(channel: u16, method: impl Into<Method>) -> Vec<u8> {
@@ -69,6 +83,33 @@ pub fn to(exchange: &str, routing_key: &str) -> BasicPublish {
 
 pub fn declare(queue: &str) -> QueueDeclare {
     QueueDeclare { queue: short(queue), ..QueueDeclare::default() }
+}
+
+pub fn declare_with<const N: usize>(queue: &str, arguments: [(&str, Value); N]) -> QueueDeclare {
+    QueueDeclare { arguments: table(arguments), ..declare(queue) }
+}
+
+/// Declares a queue whose dead letters go to the queue `target`.
+pub fn declare_with_dead_letters(queue: &str, target: &str, further: &[(&str, Value)]) -> QueueDeclare {
+    let route = [("x-dead-letter-exchange", "".into()), ("x-dead-letter-routing-key", target.into())];
+    QueueDeclare { arguments: route.iter().chain(further).copied().collect(), ..declare(queue) }
+}
+
+pub fn bind(queue: &str, exchange: &str, routing_key: &str) -> QueueBind {
+    QueueBind {
+        queue: short(queue),
+        exchange: short(exchange),
+        routing_key: short(routing_key),
+        ..Default::default()
+    }
+}
+
+pub fn ack(delivery_tag: u64) -> BasicAck {
+    BasicAck { delivery_tag, multiple: false }
+}
+
+pub fn reject(delivery_tag: u64, requeue: bool) -> BasicReject {
+    BasicReject { delivery_tag, requeue }
 }
 
 pub fn consume(queue: &str) -> BasicConsume {
@@ -161,6 +202,16 @@ pub fn deliveries(answers: &[Received]) -> Vec<String> {
 
 /// Each of these runs the cluster until it is idle. Those without a channel use channel 1.
 impl Cluster {
+    /// Returns a single member, and a client that has declared these queues.
+    pub fn with_queues(queues: impl IntoIterator<Item = QueueDeclare>) -> (Cluster, usize) {
+        let mut cluster = Cluster::new(1);
+        let client = cluster.connect(0);
+        for queue in queues {
+            assert_eq!(names(&cluster.call(client, queue)), ["queue.declare_ok"]);
+        }
+        (cluster, client)
+    }
+
     pub fn connect(&mut self, member: usize) -> usize {
         self.connect_with_heartbeat(member, 0)
     }
@@ -214,6 +265,17 @@ impl Cluster {
         for name in ["a", "b", "c"] {
             self.call(socket, bind("amq.match", table([(name, Value::Bytes(&[0; 120_000]))])));
         }
+    }
+
+    /// Takes all messages of a queue.
+    pub fn take_all(&mut self, socket: usize, queue: &str) -> Vec<Received> {
+        let requests =
+            method(1, BasicGet { no_ack: true, ..get(queue) }).repeat(self.depth(socket, queue) as usize);
+        self.exchange(socket, &requests)
+    }
+
+    pub fn take_bodies(&mut self, socket: usize, queue: &str) -> Vec<String> {
+        self.take_all(socket, queue).iter().map(|answer| answer.body().escape_ascii().to_string()).collect()
     }
 
     /// Returns the number of ready messages in a queue.

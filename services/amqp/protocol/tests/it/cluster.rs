@@ -13,6 +13,9 @@ pub const TICK_MS: u64 = 500;
 pub const FEED_TIMEOUT_TICKS: u32 = 20;
 pub const REPEAT_TICKS: u32 = 2;
 
+/// What the wall clocks read when a cluster starts.
+pub const START_MS: u64 = 1_800_000_000_000;
+
 type Kind = VirtualHostKind<MemoryStorage>;
 
 pub struct Member {
@@ -47,6 +50,8 @@ pub struct Cluster {
     pub proposals: Vec<Bytes>,
     pub log: Vec<Entry>,
     pub leader: usize,
+    /// The wall clock of all members, which tests may set. It stands still at 0, which means unknown.
+    pub wall_ms: u64,
     round: u64,
     now_ms: u64,
     random: Random,
@@ -100,6 +105,7 @@ impl Cluster {
             proposals: Vec::new(),
             log: Vec::new(),
             leader: 0,
+            wall_ms: START_MS,
             round: 0,
             now_ms: 0,
             random,
@@ -181,10 +187,11 @@ impl Cluster {
 
     /// Applies the next entry on a member, and returns its outputs without passing them on.
     pub fn apply_next(&mut self, member: usize) -> Option<Vec<Output>> {
+        let now = self.now();
         let Member { state, machine, is_down: false, .. } = &mut self.members[member] else { return None };
         let entry = self.log.get(state.store().meta().applied_index as usize)?.clone();
         let mut outputs = Vec::new();
-        machine.apply(state, [machine::decode::<Kind>(entry, 7).unwrap()], Now::default(), &mut outputs);
+        machine.apply(state, [machine::decode::<Kind>(entry, 7).unwrap()], now, &mut outputs);
         while state.store_mut().compact_step(usize::MAX) {}
         Some(self.take_outputs(member, outputs))
     }
@@ -242,6 +249,7 @@ impl Cluster {
     /// Lets time pass. The members for which `is_heard` is true report to the leader.
     pub fn tick(&mut self, mut is_heard: impl FnMut(usize) -> bool) {
         self.now_ms += TICK_MS;
+        self.wall_ms += if self.wall_ms == 0 { 0 } else { TICK_MS };
         self.sockets.iter_mut().filter_map(Socket::connection).for_each(|it| it.tick(self.now_ms));
         for member in 0..self.members.len() {
             self.members[member].multiplexer.tick();
@@ -250,10 +258,18 @@ impl Cluster {
                 self.step(self.leader, Input::Kind(Report(feed)));
             }
         }
-        let Member { state, machine, .. } = &self.members[self.leader];
-        if machine.is_active(state) {
+        if self.is_active() {
             self.step(self.leader, Input::Tick);
         }
+    }
+
+    pub fn is_active(&self) -> bool {
+        let Member { state, machine, .. } = &self.members[self.leader];
+        machine.is_active(state)
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic_ms: self.now_ms, wall_us: self.wall_ms * 1_000 }
     }
 
     pub fn run_for(&mut self, ticks: u32) {
@@ -291,9 +307,10 @@ impl Cluster {
     }
 
     pub fn step(&mut self, member: usize, input: Input<Report>) {
+        let now = self.now();
         let Member { state, machine, is_down: false, .. } = &mut self.members[member] else { return };
         let mut outputs = Vec::new();
-        machine.step(state, input, Now::default(), &mut outputs);
+        machine.step(state, input, now, &mut outputs);
         assert_eq!(self.take_outputs(member, outputs), []);
     }
 

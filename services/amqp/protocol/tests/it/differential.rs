@@ -4,7 +4,7 @@
 //! `RABBITMQ_PORT` names the port of a broker on this machine, they are compared with that broker, and with
 //! `UPDATE_GOLDENFILES=1` its answers are recorded. The part `queues` of the long tier starts such a broker.
 //!
-//! The scripts avoid the known differences, and the features that are refused (`arguments.rs` of the queues):
+//! The scripts avoid the known differences, and the features that are refused (streams):
 //!
 //! | case | RabbitMQ | here |
 //! |---|---|---|
@@ -17,9 +17,19 @@
 //! | no prefetch | no limit | 65,535 deliveries for each channel |
 //! | `basic.nack` requeues for several consumers | dispatches after each consumer's part | dispatches once |
 //! | a channel error | requeues what `basic.get` has taken at `close-ok` | requeues it at once |
+//! | the order of headers, the digits of `expiration` | normalizes them | passes them on |
+//! | an error within a transaction | 404 or 406 at once | at the commit, of which nothing takes effect |
+//! | a full queue within a transaction | applies the rest, and sends 406 | applies nothing, and sends 406 |
+//! | `basic.recover` within a transaction | spares what is settled there | requeues it, so the commit fails |
+//! | arguments and flags of the other type of queue | refuses or ignores them | they take effect |
+//! | a queue of the type `quorum` | has its own priorities, limits and consumers | behaves as a classic one |
+//! | a priority makes a message the head | watches its TTL from the next delivery | watches it at once |
+//! | `x-consumer-timeout` | once a minute, and only of a queue | at once, and also of a consumer |
+//! | `x-death` with 100 entries | lets it grow | drops the oldest, or takes it for a cycle |
 
 mod broker;
 mod cases;
+mod features;
 mod random;
 mod script;
 
@@ -70,7 +80,7 @@ fn compare(recording: &str, scripts: impl Iterator<Item = (String, Script)>) {
         }
         lines += &format!("{} {name}\n", digest(&theirs));
         differences.extend(difference(&ours, &theirs).map(|text| format!("{name}:\n{text}")));
-        if differences.len() >= 12 {
+        if differences.len() >= 40 {
             break;
         }
     }
@@ -96,6 +106,11 @@ fn random_scripts(seeds: Range<u64>) -> impl Iterator<Item = (String, Script)> {
 fn scripts_get_the_answers_of_rabbitmq() {
     compare("cases.txt", cases::all());
     compare("random.txt", random_scripts(0..200));
+}
+
+#[test]
+fn the_features_of_queues_get_the_answers_of_rabbitmq() {
+    compare("features.txt", features::all());
 }
 
 #[test]

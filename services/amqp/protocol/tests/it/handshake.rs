@@ -35,6 +35,13 @@ fn the_server_announces_a_rabbitmq_that_celery_treats_well() {
     let property = |name| start.server_properties.get(name).and_then(Value::as_str).unwrap();
     assert_eq!([property("product"), property("version")], ["RabbitMQ", "3.13.7"]);
     assert!(property("platform").starts_with("Quorate 0."));
+    let Some(Value::Table(capabilities)) = start.server_properties.get("capabilities") else {
+        panic!("{start:?}")
+    };
+    assert_eq!(
+        ["consumer_priorities", "direct_reply_to"].map(|it| capabilities.get(it)),
+        [Some(Value::Bool(true)); 2]
+    );
 }
 
 #[test]

@@ -3,8 +3,12 @@
 mod client;
 mod cluster;
 mod connections;
+mod dead_letters;
 mod differential;
+mod expiry;
 mod failover;
 mod handshake;
+mod overload;
 mod queues;
 mod simulation;
+mod transactions;

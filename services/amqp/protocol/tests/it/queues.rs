@@ -5,28 +5,16 @@ use quorate_amqp_wire::{Method, Properties, Value};
 use quorate_group::Replicated;
 use quorate_kv::{Command, Put, State};
 use quorate_queues::limits::{self, CLEANUP_STEP, CREDIT_BYTES};
-use quorate_queues::{Usage, VirtualHost};
+use quorate_queues::{REPLY_TO, Usage, VirtualHost};
 
 use crate::client::{
-    Received, consume, declare, deliveries, error, get, message, method, names, parse, short, strings, table,
-    to,
+    Received, bind, consume, declare, deliveries, error, get, message, method, names, parse, short, strings,
+    table, to,
 };
 use crate::cluster::Cluster;
 
 fn start(queues: &[&str]) -> (Cluster, usize) {
-    let mut cluster = Cluster::new(1);
-    let client = cluster.connect(0);
-    queues.iter().for_each(|queue| _ = cluster.call(client, declare(queue)));
-    (cluster, client)
-}
-
-fn bind(queue: &str, exchange: &str, routing_key: &str) -> QueueBind {
-    QueueBind {
-        queue: short(queue),
-        exchange: short(exchange),
-        routing_key: short(routing_key),
-        ..Default::default()
-    }
+    Cluster::with_queues(queues.iter().map(|queue| declare(queue)))
 }
 
 fn usage(cluster: &mut Cluster) -> Usage {
@@ -309,20 +297,30 @@ fn a_long_chain_of_auto_delete_exchanges_routes_and_ends_with_its_queue() {
 
 #[test]
 fn what_has_no_effect_here_is_refused_by_name() {
-    let ttl = QueueDeclare { arguments: table([("x-message-ttl", Value::I32(1))]), ..declare("q") };
-    let quorum = QueueDeclare { arguments: table([("x-queue-type", "quorum".into())]), ..declare("other") };
-    let priority = BasicConsume { arguments: table([("x-priority", Value::I32(1))]), ..consume("q") };
-    let expiring = Properties::decode(vec![1, 0, 1, b'5'].into()).unwrap();
-    for (request, name) in [
-        (method(1, ttl), "x-message-ttl"),
-        (method(1, quorum), "x-queue-type"),
-        (method(1, priority), "x-priority"),
-        (message(1, to("", "q"), &expiring, b""), "expiration"),
-        (method(1, TxSelect {}), "tx.select"),
-    ] {
+    let stream = QueueDeclare { arguments: table([("x-queue-type", "stream".into())]), ..declare("other") };
+    let offset = BasicConsume { arguments: table([("x-stream-offset", Value::I32(1))]), ..consume("q") };
+    for (request, name) in [(method(1, stream), "x-queue-type"), (method(1, offset), "x-stream-offset")] {
         let (mut cluster, client) = start(&["q"]);
         assert!(error(&cluster.exchange(client, &request)).1.contains(name), "{name}");
     }
+}
+
+#[test]
+fn the_queue_of_direct_replies_is_hidden_and_ends_with_its_channel() {
+    let (mut cluster, client) = start(&["q"]);
+    let keys = cluster.members[0].state.store().key_count();
+    let request = message(2, to("", "q"), &Properties::default().with_reply_to(&short(REPLY_TO)), b"");
+    let replies = BasicConsume { no_ack: true, ..consume(REPLY_TO) };
+    cluster.exchange(client, &[method(2, ChannelOpen::default()), method(2, replies), request].concat());
+    let (properties, _) = cluster.take_all(client, "q").remove(0).content.unwrap();
+    let address = str::from_utf8(properties.reply_to().unwrap()).unwrap();
+    cluster.call(client, QueueDelete { queue: short(address), ..Default::default() });
+    cluster.publish(client, address, ["reply"]);
+    assert_eq!(deliveries(&cluster.received(client)), ["reply"]);
+    assert_eq!(error(&cluster.call(client, consume(address))).0, 404);
+    cluster.check_replicas();
+    cluster.exchange(client, &method(2, ChannelClose::default()));
+    assert_eq!((usage(&mut cluster), cluster.members[0].state.store().key_count()), (Usage::default(), keys));
 }
 
 #[test]

@@ -2,21 +2,24 @@
 //!
 //! Proposals are lost, repeated and reordered. Replicas lag, restart from old checkpoints, and skip entries
 //! by installing snapshots. Leaders change, reports are lost, and clients stall or hang up. At the end the
-//! faults stop, and workers empty the queues. [`History`] checks what the clients have seen.
+//! faults stop, and workers empty the queues. [`History`] checks what the clients have seen. Every other
+//! seed also has a [`Pipeline`].
 
 mod history;
+mod pipeline;
 
+use quorate_amqp_wire::Method;
 use quorate_amqp_wire::method::*;
-use quorate_amqp_wire::{Method, Properties};
 use quorate_group::machine::Input;
 use quorate_kv::MemoryStorage;
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::{EntryKind, Random};
-use quorate_queues::{Action, Command, Entry, Output, Reply, Usage};
+use quorate_queues::{Action, Command, Entry, Operation, Output, Reply, Settlement, Usage};
 
 use crate::client::{self, consume, declare, message, method, short, to};
 use crate::cluster::{Cluster, FEED_TIMEOUT_TICKS, Socket};
 use history::{History, PREFETCH, Verdict};
+use pipeline::Pipeline;
 
 const MEMBERS: usize = 3;
 const QUEUES: [&str; 2] = ["a", "b"];
@@ -37,6 +40,13 @@ enum Plant {
     UnmarkedRedelivery,
     IgnoredPrefetch,
     LostCredit,
+    /// A full queue refuses only its own part of a transaction.
+    PartialCommit,
+    CommitWithoutAck,
+    LostDeadLetter,
+    DeadLetterOnRequeue,
+    EarlyExpiry,
+    UncountedDrop,
 }
 
 struct Client {
@@ -49,6 +59,7 @@ struct World {
     cluster: Cluster,
     random: Random,
     history: History,
+    pipeline: Option<Pipeline>,
     clients: Vec<Client>,
     checkpoints: [MemoryStorage; MEMBERS],
     /// The member whose reports the leader does not get.
@@ -68,12 +79,17 @@ impl World {
         if random.percent(30) {
             cluster.make_expensive(admin, "amq.fanout");
         }
+        let pipeline = (seed % 2 == 1).then(|| Pipeline::new(&mut cluster, admin, random.fork()));
+        if plant == Some(Plant::UncountedDrop) && pipeline.is_some() {
+            cluster.call(admin, QueueDelete { queue: short("lossy"), ..Default::default() });
+        }
         cluster.hang_up(admin);
         let history = History::default();
         let mut world = World {
             cluster,
             random,
             history,
+            pipeline,
             clients: Vec::new(),
             checkpoints: Default::default(),
             unheard: None,
@@ -139,12 +155,12 @@ impl World {
         let padding = if self.random.percent(2) { 600_000 } else { 0 };
         let requeue = may_requeue && self.random.percent(15);
         let request = match queue {
-            None => message(
-                1,
-                to("amq.fanout", ""),
-                &Properties::default(),
-                &self.history.publish(socket, padding),
-            ),
+            None => {
+                let body = self.history.publish(socket, padding);
+                self.pipeline.iter_mut().for_each(|it| it.on_publish(&body, self.cluster.wall_ms));
+                let properties = client::properties(Some(self.random.below(2) as u8), None);
+                message(1, to("amq.fanout", ""), &properties, &body)
+            }
             Some(_) => match self.history.settle(socket, requeue) {
                 Some(delivery_tag) if requeue => method(1, BasicReject { delivery_tag, requeue }),
                 Some(delivery_tag) => method(1, BasicAck { delivery_tag, multiple: false }),
@@ -159,6 +175,7 @@ impl World {
         let client = self.pick(self.clients.len());
         match self.random.below(1_000) {
             0..150 => self.act(client, true),
+            150..220 if self.pipeline.is_some() => _ = self.work_in_pipeline()?,
             150..500 => {
                 self.cluster.serve(self.clients[client].socket);
                 self.read(client)?;
@@ -170,6 +187,10 @@ impl World {
             _ => self.fault(member, self.clients[client].socket),
         }
         Ok(())
+    }
+
+    fn work_in_pipeline(&mut self) -> Result<bool, String> {
+        self.pipeline.as_mut().map_or(Ok(false), |pipeline| pipeline.work(&mut self.cluster))
     }
 
     fn transport(&mut self) {
@@ -193,6 +214,9 @@ impl World {
             (&mut entry, self.plant)
         {
             plant.change_commands(commands);
+        }
+        if let (Entry::Expire { now_ms, .. }, Some(Plant::EarlyExpiry)) = (&mut entry, self.plant) {
+            *now_ms -= self.random.below(3_000);
         }
         self.cluster.commit(EntryKind::Command, Writer::whole(&entry));
     }
@@ -239,7 +263,7 @@ impl World {
             if idle_ticks > FEED_TIMEOUT_TICKS {
                 return Ok(());
             }
-            let mut has_worked = false;
+            let mut has_worked = self.work_in_pipeline()?;
             for index in 0..self.clients.len() {
                 has_worked |= self.cluster.serve(self.clients[index].socket);
                 self.read(index)?;
@@ -283,13 +307,34 @@ impl Plant {
                     let Method::BasicAck(BasicAck { delivery_tag, .. }) = *method else { continue };
                     *method = BasicReject { delivery_tag, requeue: delivery_tag == 2 }.into();
                 }
+                (_, Action::Commit { operations, .. }) => self.change_operations(operations),
                 _ => {}
             }
         }
     }
 
+    fn change_operations(self, operations: &mut Vec<Operation>) {
+        match (self, &mut operations[..]) {
+            (Plant::PartialCommit, [_, _, Operation::Settle { tag: 2, .. }]) => _ = operations.remove(1),
+            (Plant::CommitWithoutAck, [_, _, Operation::Settle { tag: 2, settlement, .. }]) => {
+                *settlement = Settlement::Requeue
+            }
+            (Plant::LostDeadLetter, [Operation::Settle { settlement: it @ Settlement::Reject, .. }]) => {
+                *it = Settlement::Acknowledge
+            }
+            (Plant::DeadLetterOnRequeue, [Operation::Settle { settlement, .. }]) => {
+                *settlement = Settlement::Reject
+            }
+            _ => {}
+        }
+    }
+
     fn change_outputs(self, outputs: &mut Vec<Output>) {
         outputs.retain_mut(|output| {
+            // The connection has not counted the repeated publishes.
+            if let (Plant::RepeatedPublish, Output::Executed { weight, .. }) = (self, &mut *output) {
+                *weight /= 2;
+            }
             let Output::Reply { reply, .. } = output else {
                 return !matches!(
                     (self, output),
@@ -318,6 +363,9 @@ fn run(seed: u64, plant: Option<Plant>) -> Result<usize, String> {
     }
     let confirmed =
         world.history.finish(QUEUES.len(), |socket| !world.cluster.sockets[socket].is_closed())?;
+    if let Some(pipeline) = &world.pipeline {
+        pipeline.finish(&mut world.cluster, &world.history.confirmed())?;
+    }
     match world.cluster.members[0].state.usage() {
         usage if usage == Usage::default() => Ok(confirmed),
         usage => Err(format!("left over: {usage:?}")),
@@ -351,6 +399,12 @@ fn every_planted_bug_is_found() {
         (Plant::IgnoredPrefetch, "prefetch"),
         (Plant::LostCredit, "lost"),
         (Plant::LostCredit, "left over"),
+        (Plant::PartialCommit, "torn"),
+        (Plant::CommitWithoutAck, "doubled"),
+        (Plant::LostDeadLetter, "vanished"),
+        (Plant::DeadLetterOnRequeue, "undeclared"),
+        (Plant::EarlyExpiry, "undeclared"),
+        (Plant::UncountedDrop, "uncounted"),
     ] {
         assert!(
             (0..20).any(|seed| run(seed, Some(plant)).is_err_and(|why| why.starts_with(violation))),

@@ -4,7 +4,8 @@
 use quorate_protocol::layout;
 
 use super::keys;
-use super::records::{ConnectionId, DeferredId, MultiMap, Records, Writes};
+use super::records::{ConnectionId, DeferredId, Records, Writes};
+use super::turns::Turns;
 use crate::command::Action;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -18,7 +19,7 @@ layout!(struct Deferred { connection, action });
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
     commands: Records<DeferredId, Deferred>,
-    by_connection: MultiMap<ConnectionId, DeferredId>,
+    pub turns: Turns<ConnectionId, DeferredId>,
     bytes: u64,
 }
 
@@ -32,24 +33,14 @@ impl Backlog {
         self.bytes
     }
 
-    pub fn has(&self, connection: ConnectionId) -> bool {
-        self.by_connection.count(connection) != 0
-    }
-
-    /// Returns the connection with deferred commands whose turn follows that of `last`.
-    pub fn next_after(&self, last: ConnectionId) -> Option<ConnectionId> {
-        self.by_connection.key_after(last).copied()
-    }
-
     pub fn push(&mut self, id: DeferredId, deferred: Deferred) {
         self.bytes += deferred.action.weight() as u64;
-        self.by_connection.insert(deferred.connection, id);
+        self.turns.push(deferred.connection, id);
         self.commands.insert(id, deferred);
     }
 
     pub fn pop(&mut self, connection: ConnectionId) -> Option<Action> {
-        let id = self.by_connection.first(connection)?;
-        self.by_connection.remove(connection, id);
+        let id = self.turns.pop(connection)?;
         let action = self.commands.remove(id).action;
         self.bytes -= action.weight() as u64;
         Some(action)
@@ -57,9 +48,11 @@ impl Backlog {
 
     pub fn mark_stored(&mut self) {
         self.commands.mark_stored();
+        self.turns.mark_stored();
     }
 
     pub fn flush(&mut self, writes: &mut Writes) {
         self.commands.flush(keys::DEFERRED, writes);
+        self.turns.flush(keys::BACKLOG_TURN, writes);
     }
 }

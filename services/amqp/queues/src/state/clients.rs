@@ -1,10 +1,12 @@
 //! Connections, channels and consumers, with their indexes.
 //!
-//! The consumers of a queue take turns. One that cannot take a message in its turn is *suspended*: it leaves
-//! the rotation until an acknowledgement or credit wakes it. So busy consumers do not slow down a delivery.
+//! The consumers of a queue that have the highest priority take turns. One that cannot take a message in its
+//! turn is *suspended*: it leaves the rotation until an acknowledgement or credit wakes it. So busy consumers
+//! do not slow down a delivery, and those of a lower priority get what they leave.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use quorate_amqp_wire::ShortString;
 use quorate_protocol::{NodeId, layout};
@@ -41,6 +43,9 @@ pub struct Channel {
     pub confirmed: Option<u64>,
     /// The queue that an empty name stands for.
     pub last_queue: Option<ShortString>,
+    /// The hidden queue of the channel's consumer of direct replies.
+    pub reply_queue: Option<QueueId>,
+    pub is_transactional: bool,
     /// The broker has closed the channel, and ignores its commands until the client confirms that.
     pub is_closing: bool,
 }
@@ -52,7 +57,9 @@ pub struct Consumer {
     pub tag: ShortString,
     pub prefetch: u16,
     pub prefetched: u64,
-    /// The consumer with the lowest turn is the next of its queue.
+    pub priority: i64,
+    pub timeout_ms: Option<u64>,
+    /// Among those of a priority, the consumer with the lowest turn is the next of its queue.
     pub turn: u64,
     pub suspended_by: Option<Obstacle>,
     pub is_auto_ack: bool,
@@ -62,13 +69,16 @@ pub struct Consumer {
 layout!(struct Connection { member, number, unwritten, unwritten_bytes; flags wants_cancel, is_closing });
 layout!(struct Channel {
     connection, number in short, unacknowledged, consumer_prefetch in short, prefetch in short, prefetched,
-    confirmed, last_queue, is_closing
+    confirmed, last_queue, reply_queue; flags is_transactional, is_closing
 });
 layout!(struct Consumer {
-    channel, queue, tag, prefetch in short, prefetched, turn, suspended_by; flags is_auto_ack, is_exclusive
+    channel, queue, tag, prefetch in short, prefetched, priority, timeout_ms, turn, suspended_by;
+    flags is_auto_ack, is_exclusive
 });
 
-layout!(enum Obstacle "virtual host: obstacle" { 0 => Consumer(id), 1 => Channel(id), 2 => Connection(id) });
+layout!(enum Obstacle "virtual host: obstacle" {
+    0 => Consumer(id), 1 => Channel(id), 2 => Connection(id), 3 => Standby(id),
+});
 
 /// Why a consumer cannot take a message: whose credit or prefetch is used up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,7 +86,12 @@ pub enum Obstacle {
     Consumer(ConsumerId),
     Channel(ChannelId),
     Connection(ConnectionId),
+    /// Another consumer is the queue's single active one.
+    Standby(QueueId),
 }
+
+/// A consumer's priority and turn.
+type Rank = (Reverse<i64>, u64, ConsumerId);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Clients {
@@ -88,7 +103,8 @@ pub struct Clients {
     channels_by_number: BTreeMap<(ConnectionId, u16), ChannelId>,
     consumers_by_tag: BTreeMap<(ChannelId, ShortString), ConsumerId>,
     consumers_by_queue: MultiMap<QueueId, ConsumerId>,
-    rotations: MultiMap<QueueId, (u64, ConsumerId)>,
+    rotations: MultiMap<QueueId, Rank>,
+    standby: MultiMap<QueueId, Rank>,
     suspended: MultiMap<Obstacle, (u64, ConsumerId)>,
 }
 
@@ -128,7 +144,12 @@ impl Clients {
 
     /// Returns the consumer whose turn it is.
     pub fn next_consumer(&self, queue: QueueId) -> Option<ConsumerId> {
-        self.rotations.first(queue).map(|(_, id)| id)
+        self.rotations.first(queue).map(|(_, _, id)| id)
+    }
+
+    /// Returns the consumer that follows the queue's single active one.
+    pub fn next_on_standby(&self, queue: QueueId) -> Option<ConsumerId> {
+        self.standby.first(queue).map(|(_, _, id)| id)
     }
 
     pub fn is_exhausted(&self, obstacle: Obstacle) -> bool {
@@ -140,6 +161,7 @@ impl Clients {
                 is_reached(prefetch, prefetched) || prefetched >= UNACKNOWLEDGED.max
             }
             Obstacle::Connection(id) => self.connections[id].unwritten_bytes >= CREDIT_BYTES,
+            Obstacle::Standby(_) => true,
         }
     }
 
@@ -213,16 +235,20 @@ impl Clients {
 
     fn index_turn(&mut self, id: ConsumerId) {
         let consumer = &self.consumers[id];
+        let rank = (Reverse(consumer.priority), consumer.turn, id);
         match consumer.suspended_by {
-            None => self.rotations.insert(consumer.queue, (consumer.turn, id)),
+            None => self.rotations.insert(consumer.queue, rank),
+            Some(Obstacle::Standby(queue)) => self.standby.insert(queue, rank),
             Some(obstacle) => self.suspended.insert(obstacle, (consumer.turn, id)),
         }
     }
 
     fn unindex_turn(&mut self, id: ConsumerId) {
         let consumer = &self.consumers[id];
+        let rank = (Reverse(consumer.priority), consumer.turn, id);
         match consumer.suspended_by {
-            None => self.rotations.remove(consumer.queue, (consumer.turn, id)),
+            None => self.rotations.remove(consumer.queue, rank),
+            Some(Obstacle::Standby(queue)) => self.standby.remove(queue, rank),
             Some(obstacle) => self.suspended.remove(obstacle, (consumer.turn, id)),
         }
     }

@@ -7,18 +7,23 @@
 mod bindings;
 mod channels;
 mod consuming;
+mod dead_letters;
+mod direct_replies;
 mod dispatch;
+mod dropping;
 mod exchanges;
+mod expiry;
 mod publishing;
 mod queues;
 mod settling;
+mod transactions;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 use core::fmt;
 
-use quorate_amqp_wire::method::BasicPublish;
+use quorate_amqp_wire::method::{BasicPublish, TxCommit};
 use quorate_amqp_wire::{Method, ShortString};
 use quorate_feed::Outcome;
 use quorate_protocol::codec::Writer;
@@ -26,11 +31,13 @@ use quorate_protocol::{NodeId, Random};
 
 use super::backlog::Deferred;
 use super::clients::{Connection, Obstacle};
+use super::messages::Store;
 use super::records::{ChannelId, ConnectionId, DeferredId, ListId, QueueId, Writes};
 use super::{Content, keys};
 use crate::command::{Action, Command, Entry};
 use crate::limits::{CLEANUP_STEP, ENTRY_WORK, MAX_BACKLOG_BYTES};
 use crate::output::{Output, Reply};
+pub use direct_replies::REPLY_TO;
 
 /// What only the replies depend on. It differs between replicas, so it must not influence the state.
 pub struct Replies<'a> {
@@ -41,8 +48,9 @@ pub struct Replies<'a> {
 
 pub(super) struct Execution<'a> {
     content: &'a mut Content,
+    store: Store<'a>,
     replies: Replies<'a>,
-    /// The queues that may have both a message and a consumer for it.
+    /// The queues that may have both a message and a consumer for it, or whose first message has changed.
     to_dispatch: VecDeque<QueueId>,
     /// The prefetches and credits that have room again.
     to_wake: Vec<Obstacle>,
@@ -69,9 +77,10 @@ impl fmt::Display for Subject<'_> {
 }
 
 impl<'a> Execution<'a> {
-    pub fn new(content: &'a mut Content, replies: Replies<'a>) -> Self {
+    pub fn new(content: &'a mut Content, store: Store<'a>, replies: Replies<'a>) -> Self {
         Execution {
             content,
+            store,
             replies,
             to_dispatch: VecDeque::new(),
             to_wake: Vec::new(),
@@ -86,6 +95,10 @@ impl<'a> Execution<'a> {
         let feed = match entry {
             Entry::Continue => {
                 self.resume();
+                None
+            }
+            Entry::Expire { now_ms, last_id } => {
+                self.expire(now_ms, last_id);
                 None
             }
             Entry::Feed(entry) => {
@@ -135,7 +148,7 @@ impl<'a> Execution<'a> {
         // its limit, a client that has gone loses its deferred commands, none of which has been answered.
         let is_abandoned =
             action == Action::Disconnect && self.content.backlog.bytes() >= 4 * MAX_BACKLOG_BYTES;
-        if !is_abandoned && (self.work >= ENTRY_WORK || self.content.backlog.has(connection)) {
+        if !is_abandoned && (self.work >= ENTRY_WORK || self.content.backlog.turns.has(connection)) {
             let id = DeferredId(self.content.counters.next_id());
             return self.content.backlog.push(id, Deferred { connection, action });
         }
@@ -146,25 +159,22 @@ impl<'a> Execution<'a> {
     /// done.
     fn resume(&mut self) {
         while self.work < ENTRY_WORK
-            && let Some(connection) =
-                self.content.backlog.next_after(ConnectionId(self.content.counters.last_resumed))
+            && let Some(connection) = self.content.backlog.turns.next()
         {
-            self.content.counters.last_resumed = connection.0;
             while self.work < ENTRY_WORK
                 && let Some(action) = self.content.backlog.pop(connection)
             {
                 self.execute_and_dispatch(connection, action);
             }
+            self.content.backlog.turns.end_turn(connection, self.content.counters.next_id());
         }
     }
 
     /// Frees messages of purged and deleted queues.
     fn clean(&mut self) {
-        let Content { lists, messages, .. } = self.content;
-        for reference in
-            core::iter::from_fn(|| lists.pop_orphaned()).take(CLEANUP_STEP + messages.new_count())
-        {
-            messages.release(reference.message);
+        for _ in 0..CLEANUP_STEP + self.content.messages.new_count() {
+            let Some(reference) = self.content.lists.pop_orphaned() else { break };
+            self.content.release(&reference);
         }
     }
 
@@ -178,9 +188,14 @@ impl<'a> Execution<'a> {
         let Connection { member, number, .. } = self.content.clients.connections[connection];
         self.note_executed(member, number, &action);
         self.nonce = self.content.feeds.latest(member).map_or(0, |feed| feed.nonce);
+        self.run_and_dispatch(|this| this.execute(connection, action));
+    }
+
+    /// Runs a step, dispatches what it has made ready, and counts its work.
+    fn run_and_dispatch(&mut self, step: impl FnOnce(&mut Self)) {
         let records = |content: &Content| content.topology.record_count() + content.clients.record_count();
         let before = records(self.content);
-        self.execute(connection, action);
+        step(self);
         self.dispatch();
         self.work += 1 + before.abs_diff(records(self.content));
     }
@@ -201,6 +216,12 @@ impl<'a> Execution<'a> {
                     open.map_or(Ok(()), |channel| self.publish(channel, is_mandatory, message))
                 });
                 (channel, result.map_err(|it| it.caused_by(BasicPublish::ID)))
+            }
+            Action::Commit { channel, operations } => {
+                let result = self
+                    .open_channel(connection, channel)
+                    .and_then(|open| open.map_or(Ok(()), |channel| self.commit(channel, operations)));
+                (channel, result.map_err(|it| it.caused_by(TxCommit::ID)))
             }
         };
         if let Err(exception) = result {

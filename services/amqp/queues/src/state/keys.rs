@@ -20,6 +20,14 @@ pub const PAGE: u8 = 10;
 /// By id and by size. With the size in the key, a restore need not read the value.
 pub const MESSAGE: u8 = 11;
 pub const DEFERRED: u8 = 12;
+/// By connection.
+pub const BACKLOG_TURN: u8 = 13;
+/// By the last id that it covers.
+pub const ARRIVAL: u8 = 14;
+pub const TIMER: u8 = 15;
+pub const LETTER: u8 = 16;
+/// By queue.
+pub const LETTER_TURN: u8 = 17;
 
 pub fn of(kind: u8, numbers: &[u64]) -> Vec<u8> {
     [kind].into_iter().chain(numbers.iter().flat_map(|number| number.to_be_bytes())).collect()

@@ -2,7 +2,7 @@
 //!
 //! | owner of a list | the list has | a position is |
 //! |---|---|---|
-//! | a queue | the ready messages | the message's place, to which it returns when it is requeued |
+//! | a queue | the ready messages | the message's priority and place, which a requeue keeps |
 //! | a channel | the unacknowledged deliveries | the delivery tag |
 //! | a connection | the deliveries that its member has not yet written | their order |
 //!
@@ -24,6 +24,9 @@ use crate::output::MessageId;
 
 const PAGE_POSITIONS: u64 = 64;
 
+/// The bits of a position above these hold the inverted priority, so that higher priorities come first.
+const PLACE_BITS: u32 = 56;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reference {
     pub message: MessageId,
@@ -32,7 +35,11 @@ pub struct Reference {
     pub position: u64,
     /// In a channel's list, the consumer that got the delivery. It may have been cancelled since.
     pub consumer: Option<ConsumerId>,
-    pub is_redelivered: bool,
+    /// How often the message has returned to its queue.
+    pub returns: u32,
+    pub body_bytes: u32,
+    /// The lower of the message's and the queue's TTL. It runs from the message's [arrival](super::arrivals).
+    pub ttl_ms: Option<u64>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -43,14 +50,20 @@ pub struct List {
 
 pub type Page = Vec<(u64, Reference)>;
 
-layout!(struct Reference { message, queue, position, consumer, is_redelivered });
+layout!(struct Reference { message, queue, position, consumer, returns, body_bytes, ttl_ms });
 layout!(struct List { last_position, is_orphan });
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Items {
+    references: BTreeMap<u64, Reference>,
+    body_bytes: u64,
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Lists {
     lists: Records<ListId, List>,
     /// Only lists that have references are here.
-    items: BTreeMap<ListId, BTreeMap<u64, Reference>>,
+    items: BTreeMap<ListId, Items>,
     references: u64,
     orphans: BTreeSet<ListId>,
     changed_pages: BTreeSet<(ListId, u64)>,
@@ -66,11 +79,19 @@ impl Lists {
     }
 
     pub fn count(&self, list: ListId) -> usize {
-        self.items.get(&list).map_or(0, BTreeMap::len)
+        self.items.get(&list).map_or(0, |items| items.references.len())
+    }
+
+    pub fn body_bytes(&self, list: ListId) -> u64 {
+        self.items.get(&list).map_or(0, |items| items.body_bytes)
+    }
+
+    pub fn first(&self, list: ListId) -> Option<&Reference> {
+        self.items.get(&list)?.references.values().next()
     }
 
     pub fn has(&self, list: ListId, position: u64) -> bool {
-        self.items.get(&list).is_some_and(|items| items.contains_key(&position))
+        self.items.get(&list).is_some_and(|items| items.references.contains_key(&position))
     }
 
     pub fn create(&mut self, list: ListId) {
@@ -90,27 +111,35 @@ impl Lists {
         list.last_position
     }
 
+    /// Returns a position after all of the same or a higher priority, and before all of a lower one.
+    pub fn next_position_with(&mut self, list: ListId, priority: u8) -> u64 {
+        u64::from(!priority) << PLACE_BITS | self.next_position(list)
+    }
+
     pub fn insert(&mut self, list: ListId, position: u64, reference: Reference) {
-        self.items.entry(list).or_default().insert(position, reference);
+        let items = self.items.entry(list).or_default();
+        items.references.insert(position, reference);
+        items.body_bytes += u64::from(reference.body_bytes);
         self.references += 1;
         self.changed_pages.insert((list, position / PAGE_POSITIONS));
     }
 
-    /// Removes the first reference within these positions.
-    pub fn take(&mut self, list: ListId, positions: RangeInclusive<u64>) -> Option<Reference> {
+    /// Removes the first reference within these positions, and returns it with its position.
+    pub fn take(&mut self, list: ListId, positions: RangeInclusive<u64>) -> Option<(u64, Reference)> {
         let items = self.items.get_mut(&list)?;
-        let position = *items.range(positions).next()?.0;
-        let reference = items.remove(&position);
-        if items.is_empty() {
+        let position = *items.references.range(positions).next()?.0;
+        let reference = items.references.remove(&position)?;
+        items.body_bytes -= u64::from(reference.body_bytes);
+        if items.references.is_empty() {
             self.items.remove(&list);
         }
         self.references -= 1;
         self.changed_pages.insert((list, position / PAGE_POSITIONS));
-        reference
+        Some((position, reference))
     }
 
     pub fn pop(&mut self, list: ListId) -> Option<Reference> {
-        self.take(list, 0..=u64::MAX)
+        self.take(list, 0..=u64::MAX).map(|(_, reference)| reference)
     }
 
     pub fn orphan(&mut self, list: ListId) {
@@ -143,7 +172,7 @@ impl Lists {
 
     /// Returns true if the list exists, and [`next_position`](Self::next_position) has returned this one.
     pub fn has_assigned(&self, list: ListId, position: u64) -> bool {
-        self.lists.get(list).is_some_and(|list| position <= list.last_position)
+        self.lists.get(list).is_some_and(|list| position % (1 << PLACE_BITS) <= list.last_position)
     }
 
     pub fn mark_stored(&mut self) {
@@ -154,9 +183,9 @@ impl Lists {
     pub fn flush(&mut self, writes: &mut Writes) {
         self.lists.flush(keys::LIST, writes);
         for (list, number) in core::mem::take(&mut self.changed_pages) {
-            let positions = number * PAGE_POSITIONS..(number + 1) * PAGE_POSITIONS;
+            let positions = number * PAGE_POSITIONS..=number * PAGE_POSITIONS + (PAGE_POSITIONS - 1);
             let page: Vec<_> =
-                self.items.get(&list).map_or(Vec::new(), |items| items.range(positions).collect());
+                self.items.get(&list).map_or(Vec::new(), |items| items.references.range(positions).collect());
             writes.push((
                 keys::of(keys::PAGE, &[list.0, number]),
                 (!page.is_empty()).then(|| Writer::whole(&page)),

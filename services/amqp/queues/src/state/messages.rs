@@ -3,13 +3,17 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use quorate_protocol::codec::Writer;
+use bytes::Bytes;
+use quorate_protocol::codec::{Reader, Writer};
 
 use super::keys;
 use super::records::Writes;
-use crate::command::Message;
 use crate::limits::CLEANUP_STEP;
 use crate::output::MessageId;
+use crate::stored::Stored;
+
+/// Reads the value of a key from the store.
+pub type Store<'a> = &'a dyn Fn(&[u8]) -> Option<Bytes>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Head {
@@ -24,7 +28,7 @@ pub struct Messages {
     unreferenced: BTreeSet<MessageId>,
     bytes: u64,
     /// The messages that the current entry has published.
-    new: BTreeMap<MessageId, Message>,
+    new: BTreeMap<MessageId, Stored>,
 }
 
 impl Messages {
@@ -40,6 +44,10 @@ impl Messages {
         self.heads.get(&id).map(|head| head.size)
     }
 
+    pub fn read(&self, id: MessageId, store: Store) -> Option<Stored> {
+        self.new.get(&id).cloned().or_else(|| Reader::whole(store(&keys::message(id, self.size(id)?))?).ok())
+    }
+
     pub fn has_unreferenced(&self) -> bool {
         !self.unreferenced.is_empty()
     }
@@ -49,9 +57,10 @@ impl Messages {
     }
 
     /// Adds a message that has no references yet.
-    pub fn insert(&mut self, id: MessageId, message: Message) {
-        self.load(id, u32::try_from(message.size()).expect("an entry is shorter than 4 GiB"));
-        self.new.insert(id, message);
+    pub fn insert(&mut self, id: MessageId, stored: Stored) {
+        let size = stored.message.size() + stored.hidden_headers.as_bytes().len();
+        self.load(id, u32::try_from(size).expect("an entry is shorter than 4 GiB"));
+        self.new.insert(id, stored);
     }
 
     /// Like `insert`, for a message that is in the store.

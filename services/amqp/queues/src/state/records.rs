@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::ops::{Bound, Index, IndexMut};
+use core::ops::{Index, IndexMut};
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Encode, Writer};
@@ -28,7 +28,18 @@ macro_rules! ids {
     )*};
 }
 
-ids!(ExchangeId, QueueId, BindingId, ConnectionId, ChannelId, ConsumerId, ListId, DeferredId);
+ids!(
+    ExchangeId,
+    QueueId,
+    BindingId,
+    ConnectionId,
+    ChannelId,
+    ConsumerId,
+    ListId,
+    DeferredId,
+    TimerId,
+    LetterId
+);
 
 /// Indexing panics for an absent id. Use it only for an id that an index or an owning record has supplied.
 #[derive(Debug, PartialEq, Eq)]
@@ -50,6 +61,11 @@ impl<I: Copy + Ord + Into<u64>, T: Encode> Records<I, T> {
 
     pub fn get(&self, id: I) -> Option<&T> {
         self.records.get(&id)
+    }
+
+    /// Returns the first record whose id is at least `id`.
+    pub fn first_from(&self, id: I) -> Option<(I, &T)> {
+        self.records.range(id..).next().map(|(id, record)| (*id, record))
     }
 
     pub fn get_mut(&mut self, id: I) -> Option<&mut T> {
@@ -124,11 +140,6 @@ impl<K: Ord, V: Copy + Ord> MultiMap<K, V> {
 
     pub fn first(&self, key: K) -> Option<V> {
         self.0.get(&key)?.first().copied()
-    }
-
-    /// Returns the next key after `key`, or else the first.
-    pub fn key_after(&self, key: K) -> Option<&K> {
-        self.0.range((Bound::Excluded(key), Bound::Unbounded)).chain(&self.0).map(|(key, _)| key).next()
     }
 
     pub fn to_vec(&self, key: K) -> Vec<V> {

@@ -9,21 +9,25 @@ use quorate_protocol::codec::{Malformed, Reader};
 
 use super::backlog::Deferred;
 use super::clients::{Channel, Connection, Consumer};
+use super::letters::Letter;
 use super::lists::Page;
 use super::records::{
-    BindingId, ChannelId, ConnectionId, ConsumerId, DeferredId, ExchangeId, ListId, QueueId,
+    BindingId, ChannelId, ConnectionId, ConsumerId, DeferredId, ExchangeId, LetterId, ListId, QueueId,
+    TimerId,
 };
+use super::timers::{Purpose, Timer};
 use super::topology::{Binding, Destination, Queue};
-use super::{Content, VirtualHost, keys};
+use super::{Content, VirtualHost, keys, read};
 use crate::output::MessageId;
 
 const KEY: Malformed = Malformed("virtual host: key");
 
 /// A record is loaded after those that it refers to.
-const ORDER: [u8; 12] = [
+const ORDER: [u8; 17] = [
     keys::COUNTERS,
     keys::FEED,
     keys::MESSAGE,
+    keys::ARRIVAL,
     keys::LIST,
     keys::PAGE,
     keys::CONNECTION,
@@ -33,6 +37,10 @@ const ORDER: [u8; 12] = [
     keys::BINDING,
     keys::CONSUMER,
     keys::DEFERRED,
+    keys::BACKLOG_TURN,
+    keys::LETTER,
+    keys::LETTER_TURN,
+    keys::TIMER,
 ];
 
 impl<S: Storage> Replicated for VirtualHost<S> {
@@ -48,8 +56,7 @@ impl<S: Storage> Replicated for VirtualHost<S> {
                 true
             });
             for key in &found {
-                content
-                    .load(key, || store.at(key, store.revision()).map(|record| record.value).ok_or(KEY))?;
+                content.load(key, || read(&store, key).ok_or(KEY))?;
             }
             loaded += found.len() as u64;
         }
@@ -60,6 +67,9 @@ impl<S: Storage> Replicated for VirtualHost<S> {
         content.clients.mark_stored();
         content.lists.mark_stored();
         content.backlog.mark_stored();
+        content.arrivals.mark_stored();
+        content.timers.mark_stored();
+        content.letters.mark_stored();
         Ok(VirtualHost { store, content })
     }
 
@@ -90,7 +100,7 @@ impl Content {
                 for (position, reference) in Reader::whole::<Page>(value()?)? {
                     require(self.lists.has_assigned(ListId(list), position))?;
                     require(self.messages.size(reference.message).is_some())?;
-                    self.messages.retain(reference.message);
+                    self.retain(&reference);
                     self.lists.insert(ListId(list), position, reference);
                 }
             }
@@ -139,6 +149,32 @@ impl Content {
                 let deferred: Deferred = Reader::whole(value)?;
                 require(clients.connections.get(deferred.connection).is_some())?;
                 backlog.push(DeferredId(id), deferred);
+            }
+            keys::BACKLOG_TURN => require(backlog.turns.load(ConnectionId(id), Reader::whole(value)?))?,
+            _ => self.load_timed_record(kind, id, value)?,
+        }
+        Ok(())
+    }
+
+    fn load_timed_record(&mut self, kind: u8, id: u64, value: Bytes) -> Result<(), Malformed> {
+        let Content { topology, clients, messages, arrivals, timers, letters, .. } = self;
+        match kind {
+            keys::ARRIVAL => arrivals.load(id, Reader::whole(value)?),
+            keys::LETTER => {
+                let letter: Letter = Reader::whole(value)?;
+                require(messages.size(letter.message).is_some())?;
+                messages.retain(letter.message);
+                letters.push(LetterId(id), letter);
+            }
+            keys::LETTER_TURN => require(letters.turns.load(QueueId(id), Reader::whole(value)?))?,
+            keys::TIMER => {
+                let timer: Timer = Reader::whole(value)?;
+                require(match timer.purpose {
+                    Purpose::Head(queue) | Purpose::Unused(queue) => topology.has(Destination::Queue(queue)),
+                    Purpose::Delivery(channel, _) => clients.channels.get(channel).is_some(),
+                    Purpose::Retry(letter) => letters.is_postponed(letter),
+                })?;
+                timers.set(TimerId(id), timer);
             }
             _ => return Err(KEY),
         }

@@ -8,10 +8,8 @@ use quorate_amqp_wire::{Exception, Table};
 
 use super::records::{ExchangeId, QueueId};
 use super::topology::{Destination, ExchangeType, Targets, Topology};
+use crate::limits::HEADER_STEP_BYTES;
 use crate::matching::{self, Headers, Steps};
-
-/// Comparing this much of a binding's arguments with the headers counts as a step.
-const STEP_BYTES: usize = 16;
 
 impl Topology {
     /// Returns the queues that an exchange routes to. `None` is the default exchange.
@@ -36,7 +34,9 @@ impl Topology {
             for (destination, arguments) in
                 self.targets(id, routing_keys, steps)?.into_iter().flat_map(Targets::keys)
             {
-                steps.take(1 + if has_conditions { arguments.as_bytes().len() / STEP_BYTES } else { 0 })?;
+                steps.take(
+                    1 + if has_conditions { arguments.as_bytes().len() / HEADER_STEP_BYTES } else { 0 },
+                )?;
                 found.extend((!has_conditions || headers.is_match(arguments)).then_some(*destination));
             }
             let alternate = exchange.alternate.as_ref().filter(|_| found.is_empty());

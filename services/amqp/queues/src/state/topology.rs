@@ -13,6 +13,7 @@ use quorate_protocol::layout;
 use super::keys;
 use super::records::{BindingId, ConnectionId, ExchangeId, ListId, MultiMap, QueueId, Records, Writes};
 use crate::matching;
+use crate::rules::QueueRules;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExchangeType {
@@ -41,6 +42,7 @@ pub struct Queue {
     pub owner: Option<ConnectionId>,
     pub ready: ListId,
     pub arguments: Table,
+    pub rules: QueueRules,
     pub is_durable: bool,
     pub is_auto_delete: bool,
 }
@@ -62,7 +64,7 @@ pub struct Binding {
 
 layout!(enum ExchangeType "virtual host: exchange type" { 0 => Direct, 1 => Fanout, 2 => Topic, 3 => Headers });
 layout!(struct Exchange { name, kind, alternate, arguments; flags is_durable, is_auto_delete, is_internal });
-layout!(struct Queue { name, owner, ready, arguments; flags is_durable, is_auto_delete });
+layout!(struct Queue { name, owner, ready, arguments, rules; flags is_durable, is_auto_delete });
 layout!(enum Destination "virtual host: destination" { 0 => Queue(queue), 1 => Exchange(exchange) });
 layout!(struct Binding { source, destination, routing_key, arguments });
 
@@ -103,6 +105,7 @@ pub struct Topology {
     routes: BTreeMap<ExchangeId, BTreeMap<String, Targets>>,
     bindings_by_destination: MultiMap<Destination, BindingId>,
     argument_bytes: usize,
+    header_binding_bytes: usize,
 }
 
 impl Topology {
@@ -134,6 +137,16 @@ impl Topology {
         self.argument_bytes
     }
 
+    pub fn header_binding_bytes(&self) -> usize {
+        self.header_binding_bytes
+    }
+
+    /// Returns how much of a binding's arguments routing compares with the headers of messages.
+    pub fn compared_bytes(&self, binding: &Binding) -> usize {
+        let has_conditions = self.exchanges[binding.source].kind == ExchangeType::Headers;
+        if has_conditions { binding.arguments.as_bytes().len() } else { 0 }
+    }
+
     pub fn has(&self, destination: Destination) -> bool {
         match destination {
             Destination::Queue(id) => self.queues.get(id).is_some(),
@@ -163,6 +176,7 @@ impl Topology {
 
     pub fn add_binding(&mut self, id: BindingId, binding: Binding) {
         self.argument_bytes += binding.arguments.as_bytes().len();
+        self.header_binding_bytes += self.compared_bytes(&binding);
         let key = self.route_key(&binding);
         let targets = self.routes.entry(binding.source).or_default().entry(key).or_default();
         targets.insert((binding.destination, binding.arguments.clone()), id);
@@ -218,6 +232,7 @@ impl Topology {
             let binding = self.bindings.remove(id);
             let key = self.route_key(&binding);
             self.argument_bytes -= binding.arguments.as_bytes().len();
+            self.header_binding_bytes -= self.compared_bytes(&binding);
             self.bindings_by_destination.remove(binding.destination, id);
             let routes = self.routes.get_mut(&binding.source).expect("a binding is indexed");
             let targets = routes.get_mut(&key).expect("a binding is indexed");

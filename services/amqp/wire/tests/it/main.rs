@@ -83,6 +83,14 @@ fn headers_are_replaced_between_the_other_properties() {
 }
 
 #[test]
+fn the_expiration_is_removed_and_the_reply_address_replaced() {
+    let properties = Properties::decode(b"\x0b\x80\x07\x01r\x0260\x01i"[..].into()).unwrap();
+    assert_eq!((properties.priority(), properties.expiration()), (Some(7), Some(&b"60"[..])));
+    let changed = properties.without_expiration().with_reply_to(&ShortString::truncated("to"));
+    assert_eq!(&changed.as_bytes()[..], b"\x0a\x80\x07\x02to\x01i");
+}
+
+#[test]
 fn bodies_are_split_to_fit_and_an_empty_one_has_no_frame() {
     for (len, frames) in [(0, 1), (4_088, 2), (4_089, 3)] {
         let mut out = Vec::new();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use quorate_amqp_wire::method::{ChannelOpen, ConnectionClose, ExchangeDelete, QueueDelete};
 
-use super::script::{EXCHANGES, QUEUES, Request, Script, Step};
+use super::script::{EXCHANGES, QUEUES, Request, Script, Step, reply_address};
 use crate::client::{self, Received, short};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -79,8 +79,10 @@ pub fn replay(port: u16, script: &Script) -> Vec<String> {
     delete_everything(port);
     let mut peers: [Option<Peer>; 2] = [None, None];
     let mut transcript = Vec::new();
+    let mut address = String::new();
     for step in &script.steps {
-        let answers = run(port, &mut peers, step);
+        let answers = run(port, &mut peers, step, &address);
+        address = reply_address(&answers).unwrap_or(address);
         transcript.extend(script.lines(step, &answers));
         if script.lines(step, &answers) != script.lines(step, &step.answers) {
             break;
@@ -90,11 +92,13 @@ pub fn replay(port: u16, script: &Script) -> Vec<String> {
     transcript
 }
 
-fn run(port: u16, peers: &mut [Option<Peer>; 2], step: &Step) -> [Vec<Received>; 2] {
+fn run(port: u16, peers: &mut [Option<Peer>; 2], step: &Step, address: &str) -> [Vec<Received>; 2] {
     let peer = &mut peers[step.connection];
     match &step.request {
         Request::Connect => *peer = Some(Peer::connect(port)),
         Request::Send(bytes) => _ = peer.as_mut().unwrap().stream.write_all(bytes),
+        Request::Reply(request) => _ = peer.as_mut().unwrap().stream.write_all(&request(address)),
+        Request::Wait(ms) => std::thread::sleep(Duration::from_millis(*ms)),
         Request::Poll(bytes) => {
             let start = Instant::now();
             let mut answers = [Vec::new(), Vec::new()];

@@ -3,9 +3,12 @@
 //! A channel consumes only from one queue, because RabbitMQ does not order the deliveries of different
 //! queues.
 
+mod features;
+
 use quorate_amqp_wire::method::*;
-use quorate_amqp_wire::{Method, Properties, ShortString, Table, Value};
+use quorate_amqp_wire::{Method, ShortString, Table, Value};
 use quorate_protocol::Random;
+use quorate_queues::Settlement;
 
 use super::script::{EXCHANGES, QUEUES, Script};
 use crate::client::{self, declare, get, short, strings, table, to};
@@ -35,6 +38,11 @@ struct Generator {
     consumers: [usize; 4],
     /// Each queue and exchange has usual flags, which most declarations of it repeat.
     usual: u64,
+    /// The tags that each channel certainly still holds, and whether it is transactional.
+    held: [Vec<u64>; 4],
+    is_transactional: [bool; 4],
+    /// Each queue that has ever been declared to refuse publishes.
+    may_refuse: [bool; 3],
 }
 
 impl Channel {
@@ -57,6 +65,9 @@ pub fn script(seed: u64) -> Script {
         tags: Default::default(),
         consumers: [0; 4],
         usual,
+        held: Default::default(),
+        is_transactional: [false; 4],
+        may_refuse: [false; 3],
     };
     for connection in 0..2 {
         generator.script.call(connection, 2, ChannelOpen::default());
@@ -101,7 +112,10 @@ impl Generator {
             _ => self.random.below(100),
         };
         let any = self.random.below(3) as usize;
+        let is_transactional = self.is_transactional[channel.index()];
         match choice {
+            0..34 if is_transactional => self.transaction(channel, number),
+            56..58 => self.select_transactions(channel),
             0..34 => self.publish(channel, number),
             34..39 => self.declare_queue(channel, any),
             39..42 => self.declare_exchange(channel, any),
@@ -116,6 +130,11 @@ impl Generator {
             }
             _ => {
                 let method = self.other(channel, number);
+                match Settlement::of(&method) {
+                    Some(_) if is_transactional => return self.transaction(channel, number),
+                    None if method.id() != BasicRecover::ID => {}
+                    _ => self.held[channel.index()].clear(),
+                }
                 self.call(channel, method)
             }
         }
@@ -132,6 +151,7 @@ impl Generator {
             durable: flags.percent(50),
             exclusive: flags.percent(10),
             auto_delete: flags.percent(20),
+            arguments: self.queue_arguments(queue, &mut flags),
             ..declare(QUEUES[queue])
         };
         let first = self.script.steps.len();
@@ -203,12 +223,9 @@ impl Generator {
         let mut fields: Vec<(&[u8], Value)> = copies.fields().filter(|_| self.random.percent(15)).collect();
         fields.extend(self.headers().into_iter().map(|(name, value)| (name.as_bytes(), value)));
         let headers: Table = fields.iter().copied().collect();
-        let properties = if fields.is_empty() {
-            Properties::default()
-        } else {
-            Properties::default().with_headers(&headers)
-        };
-        let description = format!("{} {publish:?} {headers:?}", channel.number);
+        let properties = self.properties();
+        let properties = if fields.is_empty() { properties } else { properties.with_headers(&headers) };
+        let description = format!("{} {publish:?} {properties:?}", channel.number);
         let bytes = client::message(channel.number, publish, &properties, number.to_string().as_bytes());
         self.script.send(channel.connection, description, bytes);
         self.react();
@@ -226,9 +243,10 @@ impl Generator {
         };
         match choice {
             0..7 => BasicConsume {
-                consumer_tag: short(&format!("c{number}")),
+                consumer_tag: short(&format!("{}{number}", if first { "auto" } else { "c" })),
                 no_ack: first,
                 exclusive: self.random.percent(8),
+                arguments: self.consumer_arguments(),
                 ..client::consume(QUEUES[channel.index() % 3])
             }
             .into(),
@@ -268,6 +286,7 @@ impl Generator {
 
     /// Notes the deliveries of the last step, and opens a channel again that the broker has closed.
     fn react(&mut self) {
+        self.note_held();
         let mut closed = None;
         for (connection, answers) in self.script.steps.last().unwrap().answers.clone().into_iter().enumerate()
         {
@@ -290,8 +309,14 @@ impl Generator {
         }
     }
 
-    fn reopen(&mut self, channel: Channel) {
+    fn forget(&mut self, channel: Channel) {
         self.tags[channel.index()].clear();
+        self.held[channel.index()].clear();
+        self.is_transactional[channel.index()] = false;
+    }
+
+    fn reopen(&mut self, channel: Channel) {
+        self.forget(channel);
         self.call(channel, ChannelOpen::default());
     }
 
@@ -300,7 +325,7 @@ impl Generator {
         for number in [1, 2] {
             let channel = Channel { connection, number };
             self.call(channel, ChannelClose::default());
-            self.tags[channel.index()].clear();
+            self.forget(channel);
         }
         self.script.call(connection, 0, ConnectionClose::default());
         self.script.connect(connection);

@@ -19,7 +19,7 @@ pub const PREFETCH: u16 = 3;
 pub type Verdict = Result<(), String>;
 
 /// The publisher's socket, and the message's number there.
-type Message = (usize, u64);
+pub type Message = (usize, u64);
 
 /// A message in one queue.
 type Queued = (usize, Message);
@@ -43,7 +43,19 @@ pub struct History {
     connected_until: BTreeMap<usize, u64>,
 }
 
+/// Returns the message that has this body, and the time of its publish.
+pub fn identify(body: &[u8]) -> (Message, u64) {
+    let mut numbers =
+        body.split(|byte| *byte == b' ').map(|it| str::from_utf8(it).unwrap().parse::<u64>().unwrap());
+    let [publisher, number, time] = std::array::from_fn(|_| numbers.next().unwrap());
+    ((publisher as usize, number), time)
+}
+
 impl History {
+    pub fn confirmed(&self) -> Vec<Message> {
+        self.confirmed.iter().flat_map(|(socket, last)| (1..=*last).map(|it| (*socket, it))).collect()
+    }
+
     /// Returns the body of a publisher's next message.
     pub fn publish(&mut self, socket: usize, padding: usize) -> Vec<u8> {
         let number = self.published.entry(socket).or_default();
@@ -69,10 +81,7 @@ impl History {
         deliver: &BasicDeliver,
         body: &[u8],
     ) -> Verdict {
-        let mut numbers =
-            body.split(|byte| *byte == b' ').map(|it| str::from_utf8(it).unwrap().parse::<u64>().unwrap());
-        let [publisher, number, time] = std::array::from_fn(|_| numbers.next().unwrap());
-        let publisher = publisher as usize;
+        let ((publisher, number), time) = identify(body);
         let queued = (queue, (publisher, number));
         if !deliver.redelivered {
             if !self.unmarked.insert(queued) {
@@ -104,9 +113,7 @@ impl History {
     /// Checks the end of a run in which workers have emptied the queues. Returns the number of confirmed
     /// messages.
     pub fn finish(&self, queues: usize, is_open: impl Fn(usize) -> bool) -> Result<usize, String> {
-        let confirmed = Vec::from_iter(
-            self.confirmed.iter().flat_map(|(socket, last)| (1..=*last).map(|it| (*socket, it))),
-        );
+        let confirmed = self.confirmed();
         let mut expected =
             (0..queues).flat_map(|queue| confirmed.iter().map(move |message| (queue, *message)));
         if let Some(queued) = expected.find(|queued| !self.acknowledged.contains(queued)) {

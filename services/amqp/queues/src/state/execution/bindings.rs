@@ -103,6 +103,8 @@ impl Execution<'_> {
         }
         if topology.find_binding(&binding).is_none() {
             limits::BINDINGS.check(topology.binding_count() + 1)?;
+            limits::HEADER_BINDING_BYTES
+                .check(topology.header_binding_bytes() + topology.compared_bytes(&binding))?;
             self.check_room_for(&binding.arguments)?;
             self.content.topology.add_binding(BindingId(self.content.counters.next_id()), binding);
         }

@@ -1,10 +1,13 @@
 //! Opens and closes connections and channels, and passes each method to its handler.
 
+use alloc::vec::Vec;
+
 use quorate_amqp_wire::method::*;
 use quorate_amqp_wire::{Exception, Method, ReplyCode};
 use quorate_protocol::NodeId;
 
 use super::Execution;
+use crate::command::Settlement;
 use crate::limits;
 use crate::output::Reply;
 use crate::state::clients::{Channel, Connection};
@@ -107,6 +110,9 @@ impl Execution<'_> {
     }
 
     fn call_channel(&mut self, id: ChannelId, method: Method) -> Result<(), Exception> {
+        if let Some((tag, multiple, settlement)) = Settlement::of(&method) {
+            return self.settle(id, tag, multiple, settlement);
+        }
         match method {
             Method::ExchangeDeclare(declare) => self.declare_exchange(id, declare)?,
             Method::ExchangeDelete(delete) => self.delete_exchange(id, delete)?,
@@ -121,24 +127,15 @@ impl Execution<'_> {
             Method::BasicConsume(consume) => self.consume(id, consume)?,
             Method::BasicCancel(cancel) => self.cancel(id, cancel),
             Method::BasicGet(get) => self.get(id, get)?,
-            Method::BasicAck(BasicAck { delivery_tag, multiple }) => {
-                self.settle(id, delivery_tag, multiple, false)?
-            }
-            Method::BasicNack(BasicNack { delivery_tag, multiple, requeue }) => {
-                self.settle(id, delivery_tag, multiple, requeue)?
-            }
-            Method::BasicReject(BasicReject { delivery_tag, requeue }) => {
-                self.settle(id, delivery_tag, false, requeue)?
-            }
             Method::BasicRecoverAsync(BasicRecoverAsync { requeue }) => self.recover(id, requeue)?,
             Method::BasicRecover(BasicRecover { requeue }) => {
                 self.recover(id, requeue)?;
                 self.answer(id, BasicRecoverOk {});
             }
-            Method::ConfirmSelect(ConfirmSelect { no_wait }) => {
-                self.content.clients.channels[id].confirmed.get_or_insert(0);
-                self.answer_unless(no_wait, id, ConfirmSelectOk {});
-            }
+            Method::ConfirmSelect(select) => self.select_confirms(id, select)?,
+            Method::TxSelect(_) => self.select_transactions(id)?,
+            Method::TxCommit(_) => self.commit(id, Vec::new())?,
+            Method::TxRollback(_) => self.roll_back(id)?,
             Method::ChannelFlow(ChannelFlow { active: true }) => {
                 self.answer(id, ChannelFlowOk { active: true })
             }
@@ -160,6 +157,8 @@ impl Execution<'_> {
             prefetched: 0,
             confirmed: None,
             last_queue: None,
+            reply_queue: None,
+            is_transactional: false,
             is_closing: false,
         };
         self.content.clients.add_channel(id, channel);
@@ -172,7 +171,7 @@ impl Execution<'_> {
         for consumer in self.content.clients.consumers_of_channel(id) {
             self.remove_consumer(consumer);
         }
-        self.settle_range(id, 0..=u64::MAX, true);
+        self.settle_range(id, 0..=u64::MAX, Settlement::Requeue);
     }
 
     fn remove_channel(&mut self, id: ChannelId) {
@@ -197,10 +196,6 @@ fn refusal(method: &Method) -> Exception {
     match method {
         Method::ChannelOpen(_) => Exception::new(ReplyCode::ChannelError, "second 'channel.open' seen"),
         Method::ChannelFlow(_) => Exception::new(ReplyCode::NotImplemented, "active=false"),
-        Method::TxCommit(_) | Method::TxRollback(_) => {
-            Exception::new(ReplyCode::PreconditionFailed, "channel is not transactional")
-        }
-        Method::TxSelect(_) => Exception::new(ReplyCode::NotImplemented, "'tx.select' is not supported"),
         _ => Exception::new(ReplyCode::CommandInvalid, "unimplemented method"),
     }
 }

@@ -5,11 +5,12 @@ use quorate_amqp_wire::method::{
 };
 use quorate_amqp_wire::{Exception, ReplyCode};
 
-use super::Execution;
+use super::{Execution, REPLY_TO};
+use crate::limits;
 use crate::output::Request;
+use crate::rules::ConsumerRules;
 use crate::state::clients::{Consumer, Obstacle};
-use crate::state::records::{ChannelId, ConsumerId};
-use crate::{arguments, limits};
+use crate::state::records::{ChannelId, ConsumerId, QueueId};
 
 impl Execution<'_> {
     pub(super) fn consume(&mut self, channel: ChannelId, consume: BasicConsume) -> Result<(), Exception> {
@@ -18,16 +19,36 @@ impl Execution<'_> {
             let why = format_args!("attempt to reuse consumer tag '{}'", consume.consumer_tag);
             return Err(Exception::new(ReplyCode::NotAllowed, why));
         }
-        let name = self.queue_name(channel, consume.queue)?;
+        let name = self.queue_name(channel, consume.queue.clone())?;
+        if &*name == REPLY_TO {
+            return self.consume_replies(channel, consume);
+        }
         let queue = self.find_queue(channel, &name)?;
         let subject = self.subject("queue", &name);
-        arguments::check_consumer(&consume.arguments, subject)?;
+        let rules = ConsumerRules::parse(&consume.arguments, subject)?;
         let other = clients.consumers_by_queue().first(queue);
-        if other.is_some_and(|other| consume.exclusive || clients.consumers[other].is_exclusive) {
+        let is_shared =
+            other.is_some() || self.content.topology.queues[queue].rules.has_single_active_consumer;
+        if consume.exclusive && is_shared || other.is_some_and(|other| clients.consumers[other].is_exclusive)
+        {
             return Err(Exception::new(ReplyCode::AccessRefused, format_args!("{subject} in exclusive use")));
         }
         limits::CONSUMERS.check(clients.consumers.count() + 1)?;
+        self.add_consumer(channel, queue, consume, rules);
+        Ok(())
+    }
+
+    pub(super) fn add_consumer(
+        &mut self,
+        channel: ChannelId,
+        queue: QueueId,
+        consume: BasicConsume,
+        rules: ConsumerRules,
+    ) {
+        let clients = &self.content.clients;
         let prefetch = if consume.no_ack { 0 } else { clients.channels[channel].consumer_prefetch };
+        let is_on_standby = self.content.topology.queues[queue].rules.has_single_active_consumer
+            && clients.consumers_by_queue().count(queue) != 0;
         let mut tag = consume.consumer_tag;
         while tag.is_empty() || self.content.clients.consumer(channel, &tag).is_some() {
             tag = self.generate_name("amq.ctag-");
@@ -40,14 +61,16 @@ impl Execution<'_> {
             tag,
             prefetch,
             prefetched: 0,
+            priority: rules.priority,
+            timeout_ms: rules.timeout_ms,
             turn: id,
-            suspended_by: None,
+            suspended_by: is_on_standby.then_some(Obstacle::Standby(queue)),
             is_auto_ack: consume.no_ack,
             is_exclusive: consume.exclusive,
         };
         self.content.clients.add_consumer(ConsumerId(id), consumer);
+        self.renew(queue);
         self.to_dispatch.push_back(queue);
-        Ok(())
     }
 
     /// The consumer's deliveries stay with its channel.
@@ -60,10 +83,23 @@ impl Execution<'_> {
 
     /// Removes a consumer, and its queue if that is auto-delete and has no other.
     pub(super) fn remove_consumer(&mut self, id: ConsumerId) {
-        let queue = self.content.clients.remove_consumer(id).queue;
-        let is_unused = self.content.clients.consumers_by_queue().count(queue) == 0;
-        if is_unused && self.content.topology.queues[queue].is_auto_delete {
+        let clients = &mut self.content.clients;
+        let Consumer { channel, queue, suspended_by, .. } = clients.remove_consumer(id);
+        if clients.channels[channel].reply_queue == Some(queue) {
+            clients.channels[channel].reply_queue = None;
+        }
+        if suspended_by != Some(Obstacle::Standby(queue))
+            && let Some(next) = clients.next_on_standby(queue)
+        {
+            clients.rotate(next, self.content.counters.next_id());
+            self.to_dispatch.push_back(queue);
+        }
+        if clients.consumers_by_queue().count(queue) == 0
+            && self.content.topology.queues[queue].is_auto_delete
+        {
             self.remove_queue(queue);
+        } else {
+            self.renew(queue);
         }
     }
 
@@ -91,8 +127,13 @@ impl Execution<'_> {
             limits::UNACKNOWLEDGED
                 .check(self.content.lists.count(self.content.clients.channels[channel].unacknowledged) + 1)?;
         }
-        match self.content.lists.pop(self.content.topology.queues[queue].ready) {
+        self.renew(queue);
+        self.to_dispatch.push_back(queue);
+        let ready = self.content.topology.queues[queue].ready;
+        match self.trim(queue).then(|| self.content.lists.pop(ready)).flatten() {
             Some(reference) => {
+                // The count leaves out the expired messages that follow.
+                self.trim(queue);
                 let request = Request::Get { messages_left: self.ready_count(queue) };
                 self.deliver(channel, reference, request, get.no_ack);
             }

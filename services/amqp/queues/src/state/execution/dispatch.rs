@@ -3,9 +3,10 @@
 use super::Execution;
 use crate::limits::DELIVERY_OVERHEAD_BYTES;
 use crate::output::{Delivery, MessageId, Reply, Request};
-use crate::state::clients::Obstacle;
+use crate::state::clients::{Channel, Obstacle};
 use crate::state::lists::Reference;
 use crate::state::records::{ChannelId, ConnectionId, ConsumerId, QueueId};
+use crate::state::timers::{Deadline, Purpose};
 
 impl Execution<'_> {
     /// The queues take turns message by message, so that a long one does not take all of a connection's
@@ -14,37 +15,64 @@ impl Execution<'_> {
         // Consumers are woken one at a time. Those for which no room is left are not visited.
         while let Some(obstacle) = self.to_wake.pop() {
             while let Some(consumer) = self.content.clients.next_to_wake(obstacle) {
-                self.offer(consumer);
+                self.offer_after_wait(consumer);
             }
         }
         while let Some(queue) = self.to_dispatch.pop_front() {
-            while self.has_ready(queue)
-                && let Some(consumer) = self.content.clients.next_consumer(queue)
-                && self.offer(consumer).is_none()
-            {}
+            if self.content.topology.queues.get(queue).is_some()
+                && !(self.trim(queue) && self.offer_head(queue))
+            {
+                self.watch_head(queue);
+            }
         }
     }
 
-    fn has_ready(&self, queue: QueueId) -> bool {
-        self.content
-            .topology
-            .queues
-            .get(queue)
-            .is_some_and(|queue| self.content.lists.count(queue.ready) != 0)
+    /// Gives the first message of a queue to the next consumer that can take it. Returns false if none can.
+    pub(super) fn offer_head(&mut self, queue: QueueId) -> bool {
+        while let Some(consumer) = self.content.clients.next_consumer(queue) {
+            if self.take_turn(consumer) {
+                self.give_head(consumer);
+                return true;
+            }
+        }
+        false
     }
 
-    /// Gives a consumer its turn, and returns the message that it has got. Afterwards it is either suspended,
-    /// or the last of its rotation.
-    fn offer(&mut self, id: ConsumerId) -> Option<MessageId> {
+    /// A consumer that has waited goes before the others of its priority.
+    fn offer_after_wait(&mut self, id: ConsumerId) {
+        if !self.take_turn(id) {
+            return;
+        }
+        let clients = &self.content.clients;
+        let (queue, priority) = (clients.consumers[id].queue, clients.consumers[id].priority);
+        let is_outranked =
+            clients.next_consumer(queue).is_some_and(|next| clients.consumers[next].priority > priority);
+        if !is_outranked && self.trim(queue) {
+            self.give_head(id);
+        } else {
+            self.to_dispatch.push_back(queue);
+        }
+    }
+
+    /// Returns true if a consumer can take a message, and makes it the last of its rotation. Otherwise it is
+    /// suspended.
+    fn take_turn(&mut self, id: ConsumerId) -> bool {
         self.work += 1;
         let content = &mut *self.content;
-        if let Some(obstacle) = content.clients.obstacle(id) {
-            content.clients.suspend(id, obstacle);
-            return None;
+        let obstacle = content.clients.obstacle(id);
+        match obstacle {
+            Some(obstacle) => content.clients.suspend(id, obstacle),
+            None => content.clients.rotate(id, content.counters.next_id()),
         }
-        content.clients.rotate(id, content.counters.next_id());
+        obstacle.is_none()
+    }
+
+    fn give_head(&mut self, id: ConsumerId) {
+        let content = &mut *self.content;
         let consumer = &mut content.clients.consumers[id];
-        let reference = content.lists.pop(content.topology.queues[consumer.queue].ready)?;
+        let Some(reference) = content.lists.pop(content.topology.queues[consumer.queue].ready) else {
+            return;
+        };
         let request = Request::Consume { consumer_tag: consumer.tag.clone() };
         let channel = consumer.channel;
         let is_auto_ack = consumer.is_auto_ack;
@@ -53,8 +81,6 @@ impl Execution<'_> {
             content.clients.channels[channel].prefetched += 1;
         }
         self.deliver(channel, Reference { consumer: Some(id), ..reference }, request, is_auto_ack);
-        self.to_dispatch.push_back(reference.queue);
-        Some(reference.message)
     }
 
     /// Delivers a reference that has been taken from its queue.
@@ -67,18 +93,30 @@ impl Execution<'_> {
     ) {
         let cost = self.credit_for(reference.message);
         let content = &mut *self.content;
-        let channel = &content.clients.channels[id];
-        let tag = content.lists.next_position(channel.unacknowledged);
-        if !is_auto_ack {
-            content.lists.insert(channel.unacknowledged, tag, reference);
-            content.messages.retain(reference.message);
-        }
-        let connection = &mut content.clients.connections[channel.connection];
+        let rules = &content.topology.queues[reference.queue].rules;
+        let Reference { message, returns, .. } = reference;
+        let delivery_count = (rules.is_quorum && returns != 0).then_some(returns);
+        let own_timeout_ms = reference.consumer.and_then(|it| content.clients.consumers[it].timeout_ms);
+        let timeout_ms = own_timeout_ms.or(rules.consumer_timeout_ms).filter(|_| !is_auto_ack);
+        let Channel { connection, unacknowledged, .. } = content.clients.channels[id];
+        let connection = &mut content.clients.connections[connection];
         connection.unwritten_bytes += cost;
         let position = content.lists.next_position(connection.unwritten);
-        content.lists.insert(connection.unwritten, position, reference);
-        let Reference { message, is_redelivered, .. } = reference;
-        self.reply(id, Reply::Delivery(Delivery { request, tag, is_redelivered, message }));
+        let unwritten = Reference { ttl_ms: None, ..reference };
+        content.lists.insert(connection.unwritten, position, unwritten);
+        content.retain(&unwritten);
+        let tag = content.lists.next_position(unacknowledged);
+        if is_auto_ack {
+            content.release(&reference);
+        } else {
+            content.lists.insert(unacknowledged, tag, reference);
+        }
+        if let Some(timeout_ms) = timeout_ms {
+            self.set_timer(Purpose::Delivery(id, tag), Deadline::After(timeout_ms));
+        }
+        let is_redelivered = returns != 0;
+        self.reply(id, Reply::Delivery(Delivery { request, tag, is_redelivered, message, delivery_count }));
+        self.to_dispatch.push_back(reference.queue);
     }
 
     pub(super) fn credit(&mut self, id: ConnectionId, deliveries: u32) {
@@ -86,7 +124,7 @@ impl Execution<'_> {
         for _ in 0..deliveries {
             let Some(reference) = self.content.lists.pop(unwritten) else { break };
             self.content.clients.connections[id].unwritten_bytes -= self.credit_for(reference.message);
-            self.content.messages.release(reference.message);
+            self.content.release(&reference);
             self.work += 1;
         }
         self.to_wake.push(Obstacle::Connection(id));

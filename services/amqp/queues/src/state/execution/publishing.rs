@@ -2,55 +2,127 @@
 
 use alloc::collections::BTreeSet;
 
-use quorate_amqp_wire::method::{BasicAck, BasicNack};
-use quorate_amqp_wire::{Exception, ReplyCode};
+use quorate_amqp_wire::method::{BasicAck, BasicNack, ConfirmSelect, ConfirmSelectOk};
+use quorate_amqp_wire::{Exception, ReplyCode, Table};
 
 use super::Execution;
+use super::direct_replies::is_reply_queue;
+use crate::arguments::{self, precondition_failed};
 use crate::command::Message;
+use crate::drops::DropReason;
+use crate::limits;
 use crate::matching::Steps;
 use crate::output::{MessageId, Reply};
+use crate::rules::{self, Overflow};
 use crate::state::lists::Reference;
 use crate::state::records::{ChannelId, ExchangeId, QueueId};
-use crate::{arguments, limits};
+use crate::stored::Stored;
+
+/// A message that has been checked and routed. Nothing has changed yet.
+pub(super) struct Routed {
+    pub stored: Stored,
+    pub ttl_ms: Option<u64>,
+    pub queues: BTreeSet<QueueId>,
+}
 
 impl Execution<'_> {
+    pub(super) fn select_confirms(&mut self, id: ChannelId, select: ConfirmSelect) -> Result<(), Exception> {
+        let channel = &mut self.content.clients.channels[id];
+        if channel.is_transactional {
+            return Err(precondition_failed("cannot switch from tx to confirm mode"));
+        }
+        channel.confirmed.get_or_insert(0);
+        self.answer_unless(select.no_wait, id, ConfirmSelectOk {});
+        Ok(())
+    }
+
+    /// A message that one queue refuses is nacked, although its other queues have it.
     pub(super) fn publish(
         &mut self,
         channel: ChannelId,
         is_mandatory: bool,
-        mut message: Message,
+        message: Message,
     ) -> Result<(), Exception> {
-        let exchange = self.publishable_exchange(&message.exchange)?;
-        arguments::check_properties(&message.properties)?;
-        let headers = message.properties.headers();
-        let mut routing_keys: BTreeSet<&str> =
-            arguments::further_routing_keys(&headers)?.into_iter().collect();
-        routing_keys.insert(&message.routing_key);
-        let mut steps = Steps::default();
-        let queues = self.content.topology.route(exchange, &routing_keys, &headers, &mut steps);
-        self.work += steps.0 + routing_keys.len();
-        let queues = queues?;
-        if !queues.is_empty()
-            && let Err(full) =
-                limits::REFERENCES.check(self.content.lists.references() as usize + queues.len())
-        {
-            let delivery_tag = self.next_confirm(channel).ok_or(full)?;
-            self.answer(channel, BasicNack { delivery_tag, multiple: false, requeue: false });
-            return Ok(());
-        }
-        if headers.get("BCC").is_some() {
-            let visible = headers.fields().filter(|(name, _)| *name != b"BCC").collect();
-            message.properties = message.properties.with_headers(&visible);
-        }
-        if !queues.is_empty() {
-            self.enqueue(message, queues);
-        } else if is_mandatory {
-            self.reply(channel, Reply::Return(message));
-        }
-        if let Some(delivery_tag) = self.next_confirm(channel) {
-            self.answer(channel, BasicAck { delivery_tag, multiple: false });
+        let routed = self.prepare(channel, message, &mut Steps::default())?;
+        let is_taken = match self.check_references(routed.queues.len()) {
+            Ok(()) => self.enqueue_or_return(channel, is_mandatory, routed),
+            Err(_) if self.content.clients.channels[channel].confirmed.is_some() => false,
+            Err(full) => return Err(full),
+        };
+        match self.next_confirm(channel) {
+            Some(delivery_tag) if is_taken => {
+                self.answer(channel, BasicAck { delivery_tag, multiple: false })
+            }
+            Some(delivery_tag) => {
+                self.answer(channel, BasicNack { delivery_tag, multiple: false, requeue: false })
+            }
+            None => {}
         }
         Ok(())
+    }
+
+    pub(super) fn prepare(
+        &mut self,
+        channel: ChannelId,
+        mut message: Message,
+        steps: &mut Steps,
+    ) -> Result<Routed, Exception> {
+        let exchange = self.publishable_exchange(&message.exchange)?;
+        let ttl_ms = rules::expiration_ms(&message.properties)?;
+        self.address_replies(channel, &mut message.properties)?;
+        let headers = message.properties.headers();
+        arguments::check_routing_headers(&headers)?;
+        let stored = Stored::new(message, &headers);
+        let queues = self.route(exchange, &stored, &headers, steps)?;
+        Ok(Routed { stored, ttl_ms, queues })
+    }
+
+    pub(super) fn route(
+        &mut self,
+        exchange: Option<ExchangeId>,
+        stored: &Stored,
+        headers: &Table,
+        steps: &mut Steps,
+    ) -> Result<BTreeSet<QueueId>, Exception> {
+        let routing_keys: BTreeSet<&str> = stored.visible_keys(headers).chain(stored.hidden_keys()).collect();
+        let before = steps.0;
+        let queues = self.content.topology.route(exchange, &routing_keys, headers, steps);
+        self.work += steps.0 - before + routing_keys.len();
+        queues
+    }
+
+    pub(super) fn check_references(&self, further: usize) -> Result<(), Exception> {
+        if further == 0 {
+            Ok(())
+        } else {
+            limits::REFERENCES.check(self.content.references() as usize + further)
+        }
+    }
+
+    /// Returns true if a queue refuses further messages whose bodies have this total size.
+    pub(super) fn refuses(&self, queue: QueueId, messages: u64, body_bytes: u64) -> bool {
+        self.content.topology.queues[queue].rules.overflow != Overflow::DropHead
+            && self.would_overflow(queue, messages, body_bytes)
+    }
+
+    /// Returns false if a queue has refused the message.
+    pub(super) fn enqueue_or_return(
+        &mut self,
+        channel: ChannelId,
+        is_mandatory: bool,
+        routed: Routed,
+    ) -> bool {
+        if !routed.queues.is_empty() {
+            return self.enqueue(routed);
+        }
+        let Message { exchange, routing_key, .. } = &routed.stored.message;
+        // RabbitMQ does not return a direct reply whose client has gone.
+        if is_mandatory && !(exchange.is_empty() && is_reply_queue(routing_key)) {
+            self.reply(channel, Reply::Return(routed.stored.message));
+        } else {
+            self.content.counters.count_dropped(DropReason::Unroutable, 1);
+        }
+        true
     }
 
     /// Returns the number of a new publish, if the channel is in confirm mode.
@@ -73,18 +145,47 @@ impl Execution<'_> {
         Ok(Some(id))
     }
 
-    fn enqueue(&mut self, message: Message, queues: BTreeSet<QueueId>) {
+    /// Returns false if a queue has refused the message.
+    pub(super) fn enqueue(&mut self, Routed { stored, ttl_ms, queues }: Routed) -> bool {
         self.work += queues.len();
-        let content = &mut *self.content;
-        let id = MessageId(content.counters.next_id());
-        content.messages.insert(id, message);
+        let message = MessageId(self.content.counters.next_id());
+        let priority = stored.message.properties.priority().unwrap_or(0);
+        let body_bytes = u32::try_from(stored.message.body.len()).expect("an entry is shorter than 4 GiB");
+        self.content.messages.insert(message, stored);
+        let mut is_taken = true;
         for queue in queues {
-            let ready = content.topology.queues[queue].ready;
-            let position = content.lists.next_position(ready);
-            let reference = Reference { message: id, queue, position, consumer: None, is_redelivered: false };
-            content.lists.insert(ready, position, reference);
-            content.messages.retain(id);
-            self.to_dispatch.push_back(queue);
+            if self.refuses(queue, 1, body_bytes.into()) {
+                is_taken = false;
+                self.refuse(queue, message);
+                continue;
+            }
+            let record = &self.content.topology.queues[queue];
+            let position =
+                self.content.lists.next_position_with(record.ready, priority.min(record.rules.max_priority));
+            let ttl_ms = ttl_ms.into_iter().chain(record.rules.message_ttl_ms).min();
+            self.append(Reference {
+                message,
+                queue,
+                position,
+                consumer: None,
+                returns: 0,
+                body_bytes,
+                ttl_ms,
+            });
         }
+        is_taken
+    }
+
+    fn append(&mut self, reference: Reference) {
+        let queue = &self.content.topology.queues[reference.queue];
+        let ready = queue.ready;
+        let may_be_dropped = reference.ttl_ms == Some(0) || queue.rules.has_length_limit();
+        self.content.retain(&reference);
+        self.content.lists.insert(ready, reference.position, reference);
+        // A message that a consumer takes at once has not waited, so neither a TTL of 0 nor a limit applies.
+        if may_be_dropped && !(self.content.lists.count(ready) == 1 && self.offer_head(reference.queue)) {
+            self.trim(reference.queue);
+        }
+        self.to_dispatch.push_back(reference.queue);
     }
 }

@@ -5,11 +5,15 @@ use quorate_amqp_wire::method::{
 };
 use quorate_amqp_wire::{Exception, ReplyCode, ShortString};
 
+use super::direct_replies::is_reply_queue;
 use super::exchanges::refuse_reserved;
 use super::{Execution, without_line_breaks};
-use crate::arguments::{self, check_equal, precondition_failed};
+use crate::arguments::{check_equal, precondition_failed};
+use crate::drops::DropReason;
 use crate::limits;
+use crate::rules::{self, QueueRules};
 use crate::state::records::{ChannelId, ListId, QueueId};
+use crate::state::timers::Purpose;
 use crate::state::topology::Queue;
 
 impl Execution<'_> {
@@ -22,10 +26,17 @@ impl Execution<'_> {
         last.ok_or_else(|| Exception::new(ReplyCode::NotFound, "no previously declared queue"))
     }
 
+    /// The queues of direct replies are hidden.
     pub(super) fn find_any_queue(&self, name: &str) -> Result<QueueId, Exception> {
-        self.content.topology.queue_named(name).ok_or_else(|| {
-            Exception::new(ReplyCode::NotFound, format_args!("no {}", self.subject("queue", name)))
-        })
+        self.content
+            .topology
+            .queue_named(name)
+            .filter(|_| !is_reply_queue(name))
+            .ok_or_else(|| self.no_queue(name))
+    }
+
+    pub(super) fn no_queue(&self, name: &str) -> Exception {
+        Exception::new(ReplyCode::NotFound, format_args!("no {}", self.subject("queue", name)))
     }
 
     /// Also fails if the queue is exclusive to another connection.
@@ -61,6 +72,9 @@ impl Execution<'_> {
         channel: ChannelId,
         declare: QueueDeclare,
     ) -> Result<(), Exception> {
+        if is_reply_queue(&declare.queue) {
+            return self.declare_reply_queue(channel, declare);
+        }
         let name = without_line_breaks(declare.queue.clone());
         let no_wait = declare.no_wait;
         let id = if declare.passive {
@@ -68,6 +82,7 @@ impl Execution<'_> {
         } else {
             self.create_or_compare_queue(channel, name, declare)?
         };
+        self.renew(id);
         let queue = self.content.topology.queues[id].name.clone();
         self.content.clients.channels[channel].last_queue = Some(queue.clone());
         let answer = QueueDeclareOk {
@@ -91,7 +106,7 @@ impl Execution<'_> {
         let owner = declare.exclusive.then_some(self.content.clients.channels[channel].connection);
         // An exclusive queue ends with its connection, whatever the client asks for.
         let is_durable = declare.durable && !declare.exclusive;
-        arguments::check_queue(&declare.arguments, subject)?;
+        let rules = QueueRules::parse(&declare.arguments, subject)?;
         if let Some(id) = self.content.topology.queue_named(&name) {
             let current = &self.content.topology.queues[id];
             if owner != current.owner {
@@ -99,6 +114,8 @@ impl Execution<'_> {
             }
             check_equal("durable", subject, is_durable, current.is_durable)?;
             check_equal("auto_delete", subject, declare.auto_delete, current.is_auto_delete)?;
+            self.work += current.arguments.as_bytes().len() / limits::HEADER_STEP_BYTES;
+            rules::check_redeclaration(&declare.arguments, &current.arguments, subject)?;
             return Ok(id);
         }
         limits::QUEUES.check(self.content.topology.queues.count() + 1)?;
@@ -108,7 +125,7 @@ impl Execution<'_> {
         let QueueDeclare { arguments, auto_delete: is_auto_delete, .. } = declare;
         self.content
             .topology
-            .add_queue(id, Queue { name, owner, ready, arguments, is_durable, is_auto_delete });
+            .add_queue(id, Queue { name, owner, ready, arguments, rules, is_durable, is_auto_delete });
         Ok(id)
     }
 
@@ -119,6 +136,8 @@ impl Execution<'_> {
         let empty = ListId(self.content.counters.next_id());
         let purged = core::mem::replace(&mut self.content.topology.queues[id].ready, empty);
         self.content.lists.replace(purged, empty);
+        self.content.timers.cancel(Purpose::Head(id));
+        self.content.counters.count_dropped(DropReason::Purged, message_count.into());
         self.answer_unless(purge.no_wait, channel, QueuePurgeOk { message_count });
         Ok(())
     }
@@ -126,7 +145,7 @@ impl Execution<'_> {
     pub(super) fn delete_queue(&mut self, channel: ChannelId, delete: QueueDelete) -> Result<(), Exception> {
         let name = self.queue_name(channel, without_line_breaks(delete.queue))?;
         let mut message_count = 0;
-        if self.content.topology.queue_named(&name).is_some() {
+        if self.find_any_queue(&name).is_ok() {
             let id = self.find_queue(channel, &name)?;
             let subject = self.subject("queue", &name);
             message_count = self.ready_count(id);
@@ -151,6 +170,9 @@ impl Execution<'_> {
                 self.answer(consumer.channel, BasicCancel { consumer_tag: consumer.tag, no_wait: true });
             }
         }
+        self.content.counters.count_dropped(DropReason::QueueDeleted, self.ready_count(id).into());
+        self.content.timers.cancel(Purpose::Head(id));
+        self.content.timers.cancel(Purpose::Unused(id));
         let queue = self.content.topology.remove_queue(id);
         self.content.lists.orphan(queue.ready);
     }

@@ -6,9 +6,12 @@ use quorate_amqp_wire::{Exception, ReplyCode};
 
 use super::Execution;
 use crate::arguments::precondition_failed;
+use crate::command::Settlement;
+use crate::drops::DropReason;
 use crate::state::clients::Obstacle;
 use crate::state::lists::Reference;
 use crate::state::records::ChannelId;
+use crate::state::timers::Purpose;
 
 impl Execution<'_> {
     /// With `multiple`, settles all deliveries up to `tag`, where 0 stands for the latest.
@@ -17,32 +20,35 @@ impl Execution<'_> {
         id: ChannelId,
         tag: u64,
         multiple: bool,
-        requeue: bool,
+        settlement: Settlement,
     ) -> Result<(), Exception> {
         let tags = match (tag, multiple) {
             (0, true) => 0..=u64::MAX,
-            _ if !self.content.lists.has(self.content.clients.channels[id].unacknowledged, tag) => {
-                return Err(precondition_failed(format_args!("unknown delivery tag {tag}")));
-            }
+            _ if !self.holds(id, tag) => return Err(unknown_tag(tag)),
             (_, true) => 0..=tag,
             (_, false) => tag..=tag,
         };
-        self.settle_range(id, tags, requeue);
+        self.settle_range(id, tags, settlement);
         self.to_wake.push(Obstacle::Channel(id));
         Ok(())
+    }
+
+    pub(super) fn holds(&self, id: ChannelId, tag: u64) -> bool {
+        self.content.lists.has(self.content.clients.channels[id].unacknowledged, tag)
     }
 
     pub(super) fn recover(&mut self, id: ChannelId, requeue: bool) -> Result<(), Exception> {
         if !requeue {
             return Err(Exception::new(ReplyCode::NotImplemented, "requeue=false"));
         }
-        self.settle(id, 0, true, true)
+        self.settle(id, 0, true, Settlement::Requeue)
     }
 
-    pub(super) fn settle_range(&mut self, id: ChannelId, tags: RangeInclusive<u64>, requeue: bool) {
+    pub(super) fn settle_range(&mut self, id: ChannelId, tags: RangeInclusive<u64>, settlement: Settlement) {
         let list = self.content.clients.channels[id].unacknowledged;
-        while let Some(reference) = self.content.lists.take(list, tags.clone()) {
+        while let Some((tag, reference)) = self.content.lists.take(list, tags.clone()) {
             self.work += 1;
+            self.content.timers.cancel(Purpose::Delivery(id, tag));
             if let Some(consumer) = reference.consumer {
                 self.content.clients.channels[id].prefetched -= 1;
                 if let Some(record) = self.content.clients.consumers.get_mut(consumer) {
@@ -50,14 +56,31 @@ impl Execution<'_> {
                     self.wake(consumer);
                 }
             }
-            match self.content.topology.queues.get(reference.queue).filter(|_| requeue) {
-                Some(queue) => {
-                    let requeued = Reference { consumer: None, is_redelivered: true, ..reference };
-                    self.content.lists.insert(queue.ready, reference.position, requeued);
-                    self.to_dispatch.push_back(reference.queue);
-                }
-                None => self.content.messages.release(reference.message),
+            match settlement {
+                Settlement::Acknowledge => self.content.release(&reference),
+                Settlement::Requeue => self.requeue(reference),
+                Settlement::Reject => self.discard(reference, DropReason::Rejected),
             }
         }
     }
+
+    fn requeue(&mut self, reference: Reference) {
+        let Some(queue) = self.content.topology.queues.get(reference.queue) else {
+            return self.discard(reference, DropReason::QueueDeleted);
+        };
+        let returns = reference.returns.saturating_add(1);
+        if queue.rules.delivery_limit.is_some_and(|limit| u64::from(returns) > limit) {
+            return self.discard(reference, DropReason::DeliveryLimit);
+        }
+        self.content.lists.insert(
+            queue.ready,
+            reference.position,
+            Reference { consumer: None, returns, ..reference },
+        );
+        self.to_dispatch.push_back(reference.queue);
+    }
+}
+
+pub(super) fn unknown_tag(tag: u64) -> Exception {
+    precondition_failed(format_args!("unknown delivery tag {tag}"))
 }

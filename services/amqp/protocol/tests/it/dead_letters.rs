@@ -1,0 +1,132 @@
+//! What dead letters promise beyond RabbitMQ's answers, and the counters of dropped messages.
+
+use quorate_amqp_wire::Value::{self, I32};
+use quorate_amqp_wire::method::*;
+use quorate_queues::limits::{COPY_WORK_BYTES, ENTRY_WORK, MAX_DEATHS};
+use quorate_queues::{DropReason, Usage};
+
+use crate::client::{declare, declare_with, declare_with_dead_letters, get, method, reject, short};
+use crate::cluster::{Cluster, START_MS};
+
+const NO_ROOM: (&str, Value) = ("x-max-length", I32(0));
+const AT_LEAST_ONCE: (&str, Value) = ("x-dead-letter-strategy", Value::String(b"at-least-once"));
+
+fn dropped(cluster: &Cluster) -> Vec<(&'static str, u64)> {
+    cluster.check_replicas();
+    let counts = DropReason::ALL.map(|reason| (reason.name(), cluster.members[0].state.dropped(reason)));
+    counts.into_iter().filter(|(_, count)| *count != 0).collect()
+}
+
+#[test]
+fn every_drop_is_counted_by_its_reason() {
+    let (mut cluster, client) = Cluster::with_queues([
+        declare_with("expiring", [("x-message-ttl", I32(0))]),
+        declare_with("full", [NO_ROOM]),
+        declare_with("refusing", [NO_ROOM, ("x-overflow", "reject-publish".into())]),
+        declare_with_dead_letters("circle", "circle", &[NO_ROOM]),
+        declare_with_dead_letters("astray", "absent", &[NO_ROOM]),
+        declare_with("q", [("x-delivery-limit", I32(0))]),
+    ]);
+    for queue in ["expiring", "full", "refusing", "circle", "astray", "absent"] {
+        cluster.publish(client, queue, ["m"]);
+    }
+    cluster.publish(client, "q", ["m"; 6]);
+    cluster.exchange(client, &method(1, get("q")).repeat(3));
+    cluster.call(client, reject(1, false));
+    cluster.call(client, reject(2, true));
+    cluster.call(client, QueuePurge::default());
+    cluster.publish(client, "q", ["m"; 3]);
+    cluster.call(client, QueueDelete::default());
+    cluster.hang_up(client);
+    cluster.run_for(1);
+    let expected = [
+        ("expired", 1),
+        ("rejected", 1),
+        ("maxlen", 2),
+        ("delivery_limit", 1),
+        ("purged", 3),
+        ("queue_deleted", 4),
+        ("unroutable", 2),
+        ("cycle", 1),
+    ];
+    assert_eq!(dropped(&cluster), expected);
+    let state = &cluster.members[0].state;
+    assert_eq!((state.dead_lettered(DropReason::MaxLength), state.usage()), (2, Usage::default()));
+}
+
+#[test]
+fn a_dead_letter_outlives_its_queue_and_a_restart_and_has_the_time_of_the_leader() {
+    let (mut cluster, client) =
+        Cluster::with_queues([declare("dead"), declare_with_dead_letters("q", "dead", &[])]);
+    cluster.publish(client, "q", ["m"]);
+    cluster.call(client, get("q"));
+    cluster.wall_ms = 0;
+    cluster.call(client, reject(1, false));
+    cluster.call(client, QueueDelete::default());
+    assert_eq!(cluster.depth(client, "dead"), 0);
+    let checkpoint = cluster.members[0].checkpoint();
+    cluster.restart(0, &checkpoint);
+    cluster.wall_ms = START_MS + 7_000;
+    cluster.elect(0);
+    let client = cluster.connect(0);
+    let [letter] = &cluster.take_all(client, "dead")[..] else { panic!("not one dead letter") };
+    assert_eq!(letter.deaths()[0].get("time"), Some(Value::Timestamp(START_MS / 1_000 + 7)));
+}
+
+#[test]
+fn large_dead_letters_take_steps_in_their_order_and_queues_take_turns() {
+    let sources = ["busy", "other"].map(|queue| declare_with_dead_letters(queue, "dead", &[NO_ROOM]));
+    let (mut cluster, client) = Cluster::with_queues(sources.into_iter().chain([declare("dead")]));
+    cluster.wall_ms = 0;
+    cluster.publish(client, "busy", (0..3).map(|number| vec![number; ENTRY_WORK * COPY_WORK_BYTES]));
+    cluster.publish(client, "other", [[9]]);
+    cluster.wall_ms = START_MS;
+    let entries = cluster.log.len();
+    cluster.tick(|_| true);
+    while cluster.run_once() {
+        cluster.check_replicas();
+    }
+    assert_eq!(cluster.log.len(), entries + 3);
+    assert_eq!(Vec::from_iter(cluster.take_all(client, "dead").iter().map(|it| it.body()[0])), [0, 9, 1, 2]);
+}
+
+#[test]
+fn a_chain_that_fills_the_history_is_taken_for_a_cycle() {
+    let link = |at: usize| declare_with_dead_letters(&at.to_string(), &(at + 1).to_string(), &[NO_ROOM]);
+    let last = MAX_DEATHS.to_string();
+    let (mut cluster, client) = Cluster::with_queues((0..MAX_DEATHS).map(link).chain([declare(&last)]));
+    cluster.publish(client, "0", ["too far"]);
+    cluster.publish(client, "1", ["arrives"]);
+    let [letter] = &cluster.take_all(client, &last)[..] else { panic!("not one dead letter") };
+    assert_eq!((letter.body(), letter.deaths().len()), (&b"arrives"[..], MAX_DEATHS - 1));
+    assert_eq!(dropped(&cluster), [("cycle", 1)]);
+}
+
+#[test]
+fn a_dead_letter_at_least_once_waits_for_a_queue_with_room() {
+    let (mut cluster, client) =
+        Cluster::with_queues([declare_with_dead_letters("q", "dead", &[NO_ROOM, AT_LEAST_ONCE])]);
+    cluster.publish(client, "q", ["1", "2"]);
+    cluster.run_for(4);
+    cluster.call(
+        client,
+        declare_with("dead", [("x-max-length", I32(1)), ("x-overflow", "reject-publish".into())]),
+    );
+    for expected in ["1", "2"] {
+        cluster.run_for(100);
+        assert_eq!((cluster.take_bodies(client, "dead"), dropped(&cluster)), (vec![expected.into()], vec![]));
+    }
+}
+
+#[test]
+fn a_purge_ends_the_dead_letters_that_wait() {
+    let (mut cluster, client) =
+        Cluster::with_queues([declare_with_dead_letters("q", "absent", &[NO_ROOM, AT_LEAST_ONCE])]);
+    cluster.publish(client, "q", ["m"]);
+    cluster.call(client, QueuePurge { queue: short("q"), ..Default::default() });
+    cluster.run_for(3);
+    assert_eq!(
+        (dropped(&cluster), cluster.members[0].state.usage()),
+        (vec![("purged", 1)], Usage::default())
+    );
+}

@@ -1,0 +1,233 @@
+//! What the arguments of a queue or a consumer, and a message's `expiration`, ask for.
+//!
+//! There is one type of queue, so all arguments combine. The type `quorum` only implies a delivery limit and
+//! the header `x-delivery-count`.
+
+use alloc::format;
+use alloc::string::String;
+use core::fmt::Display;
+
+use quorate_amqp_wire::{Exception, Properties, ShortString, Table, Value};
+use quorate_protocol::layout;
+
+use crate::arguments::{check_equal, check_equivalent, precondition_failed, type_name};
+
+/// Ten years, as in RabbitMQ.
+const MAX_TTL_MS: u64 = 315_360_000_000;
+
+const QUORUM_DELIVERY_LIMIT: u64 = 20;
+
+/// The arguments that a redeclaration must repeat, besides the type. The first that differs is reported.
+const COMPARED: [&str; 11] = [
+    "x-expires",
+    "x-message-ttl",
+    "x-dead-letter-exchange",
+    "x-dead-letter-routing-key",
+    "x-dead-letter-strategy",
+    "x-max-length",
+    "x-max-length-bytes",
+    "x-max-priority",
+    "x-overflow",
+    "x-single-active-consumer",
+    "x-delivery-limit",
+];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueueRules {
+    pub message_ttl_ms: Option<u64>,
+    /// The queue is deleted when it has been unused for this long.
+    pub expires_ms: Option<u64>,
+    /// Both limits count only ready messages, and only their bodies.
+    pub max_length: Option<u64>,
+    pub max_bytes: Option<u64>,
+    pub overflow: Overflow,
+    pub dead_letters: Option<DeadLetterRoute>,
+    pub max_priority: u8,
+    /// How often a message may return to the queue.
+    pub delivery_limit: Option<u64>,
+    pub consumer_timeout_ms: Option<u64>,
+    pub has_single_active_consumer: bool,
+    pub is_quorum: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Overflow {
+    #[default]
+    DropHead,
+    RejectPublish,
+    /// The refused message also becomes a dead letter.
+    RejectPublishDlx,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetterRoute {
+    pub exchange: ShortString,
+    /// Replaces the message's own routing keys.
+    pub routing_key: Option<ShortString>,
+    /// A dead letter that no queue takes is kept and tried again.
+    pub is_at_least_once: bool,
+}
+
+pub struct ConsumerRules {
+    pub priority: i64,
+    pub timeout_ms: Option<u64>,
+}
+
+layout!(struct QueueRules {
+    message_ttl_ms, expires_ms, max_length, max_bytes, overflow, dead_letters, max_priority, delivery_limit,
+    consumer_timeout_ms; flags has_single_active_consumer, is_quorum
+});
+layout!(enum Overflow "virtual host: overflow" { 0 => DropHead, 1 => RejectPublish, 2 => RejectPublishDlx });
+layout!(struct DeadLetterRoute { exchange, routing_key, is_at_least_once });
+
+/// A value, or the end of the error text that refuses it.
+type Parsed<T> = Result<T, String>;
+
+struct Arguments<'a> {
+    table: &'a Table,
+    queue: &'a dyn Display,
+}
+
+impl Arguments<'_> {
+    fn get<T>(&self, name: &str, parse: impl Fn(Value) -> Parsed<T>) -> Result<Option<T>, Exception> {
+        let invalid =
+            |why| precondition_failed(format_args!("invalid arg '{name}' for {}: {why}", self.queue));
+        self.table.get(name).map(parse).transpose().map_err(invalid)
+    }
+}
+
+impl QueueRules {
+    pub fn parse(table: &Table, queue: impl Display) -> Result<QueueRules, Exception> {
+        let arguments = Arguments { table, queue: &queue };
+        let types = [("classic", false), ("quorum", true)];
+        let unsupported = "only the types 'classic' and 'quorum' are supported";
+        let is_quorum = arguments.get("x-queue-type", |it| choice(it, &types, unsupported))? == Some(true);
+        let modes = [
+            ("drop-head", Overflow::DropHead),
+            ("reject-publish", Overflow::RejectPublish),
+            ("reject-publish-dlx", Overflow::RejectPublishDlx),
+        ];
+        Ok(QueueRules {
+            expires_ms: arguments.get("x-expires", positive_duration)?,
+            message_ttl_ms: arguments.get("x-message-ttl", |it| duration(integer(it)?))?,
+            dead_letters: DeadLetterRoute::parse(&arguments)?,
+            max_length: arguments.get("x-max-length", |it| non_negative(integer(it)?))?,
+            max_bytes: arguments.get("x-max-length-bytes", |it| non_negative(integer(it)?))?,
+            max_priority: arguments.get("x-max-priority", priority)?.unwrap_or(0),
+            overflow: arguments
+                .get("x-overflow", |it| choice(it, &modes, "invalid_overflow"))?
+                .unwrap_or_default(),
+            has_single_active_consumer: arguments.get("x-single-active-consumer", flag)? == Some(true),
+            delivery_limit: match arguments.get("x-delivery-limit", integer)? {
+                // A negative limit turns the default off.
+                Some(limit) => u64::try_from(limit).ok(),
+                None => is_quorum.then_some(QUORUM_DELIVERY_LIMIT),
+            },
+            consumer_timeout_ms: arguments.get("x-consumer-timeout", positive_duration)?,
+            is_quorum,
+        })
+    }
+
+    pub fn has_length_limit(&self) -> bool {
+        self.max_length.is_some() || self.max_bytes.is_some()
+    }
+
+    pub fn is_exceeded_by(&self, length: u64, bytes: u64) -> bool {
+        self.max_length.is_some_and(|max| length > max) || self.max_bytes.is_some_and(|max| bytes > max)
+    }
+}
+
+impl DeadLetterRoute {
+    fn parse(arguments: &Arguments) -> Result<Option<DeadLetterRoute>, Exception> {
+        let exchange = arguments.get("x-dead-letter-exchange", name)?;
+        let routing_key = arguments.get("x-dead-letter-routing-key", |value| {
+            let key = name(value)?;
+            exchange.as_ref().map(|_| key).ok_or_else(|| "routing_key_but_no_dlx_defined".into())
+        })?;
+        let strategies = [("at-most-once", false), ("at-least-once", true)];
+        let strategy =
+            arguments.get("x-dead-letter-strategy", |it| choice(it, &strategies, "invalid_dlx_strategy"))?;
+        Ok(exchange.map(|exchange| DeadLetterRoute {
+            exchange,
+            routing_key,
+            is_at_least_once: strategy == Some(true),
+        }))
+    }
+}
+
+impl ConsumerRules {
+    pub fn parse(table: &Table, queue: impl Display) -> Result<ConsumerRules, Exception> {
+        let arguments = Arguments { table, queue: &queue };
+        arguments.get::<()>("x-stream-offset", |_| Err("not supported".into()))?;
+        Ok(ConsumerRules {
+            priority: arguments.get("x-priority", integer)?.unwrap_or(0),
+            timeout_ms: arguments.get("x-consumer-timeout", positive_duration)?,
+        })
+    }
+}
+
+/// Refuses a declaration whose known arguments differ from those of the existing queue.
+pub fn check_redeclaration(received: &Table, current: &Table, queue: impl Display) -> Result<(), Exception> {
+    COMPARED.into_iter().try_for_each(|name| check_equivalent(name, &queue, received, current))?;
+    let [received, current] = [received, current]
+        .map(|table| table.get("x-queue-type").and_then(Value::as_str).unwrap_or("classic"));
+    check_equal("x-queue-type", queue, received, current)
+}
+
+/// Returns a message's own TTL.
+pub fn expiration_ms(properties: &Properties) -> Result<Option<u64>, Exception> {
+    let Some(text) = properties.expiration().map(String::from_utf8_lossy) else { return Ok(None) };
+    let rest =
+        text.strip_prefix(['+', '-']).unwrap_or(&text).trim_start_matches(|it: char| it.is_ascii_digit());
+    let parsed = match text[..text.len() - rest.len()].parse() {
+        Ok(number) if rest.is_empty() => duration(number),
+        Ok(_) => Err(format!("{{leftover_string,\"{rest}\"}}")),
+        Err(_) => Err("no_integer".into()),
+    };
+    parsed.map(Some).map_err(|why| precondition_failed(format_args!("invalid expiration '{text}': {why}")))
+}
+
+fn unacceptable(value: Value) -> String {
+    format!("{{unacceptable_type,{}}}", type_name(value))
+}
+
+fn integer(value: Value) -> Parsed<i64> {
+    value.as_integer().ok_or_else(|| format!("\"expected integer, got {}\"", type_name(value)))
+}
+
+fn non_negative(number: i64) -> Parsed<u64> {
+    u64::try_from(number).map_err(|_| format!("{{value_negative,{number}}}"))
+}
+
+fn duration(number: i64) -> Parsed<u64> {
+    match non_negative(number)? {
+        ms @ ..=MAX_TTL_MS => Ok(ms),
+        ms => Err(format!("{{value_too_large,{ms}}}")),
+    }
+}
+
+fn positive_duration(value: Value) -> Parsed<u64> {
+    match integer(value)? {
+        0 => Err("{value_zero,0}".into()),
+        number => duration(number),
+    }
+}
+
+fn priority(value: Value) -> Parsed<u8> {
+    let number = non_negative(integer(value)?)?;
+    u8::try_from(number).map_err(|_| format!("{{max_value_exceeded,{number}}}"))
+}
+
+fn flag(value: Value) -> Parsed<bool> {
+    if let Value::Bool(flag) = value { Ok(flag) } else { Err(unacceptable(value)) }
+}
+
+fn name(value: Value) -> Parsed<ShortString> {
+    let text = value.as_str().ok_or_else(|| unacceptable(value))?;
+    ShortString::new(text).ok_or_else(|| "it is longer than 255 bytes".into())
+}
+
+fn choice<T: Copy>(value: Value, choices: &[(&str, T)], otherwise: &str) -> Parsed<T> {
+    let text = value.as_str().ok_or_else(|| unacceptable(value))?;
+    choices.iter().find(|(name, _)| *name == text).map(|(_, it)| *it).ok_or_else(|| otherwise.into())
+}

@@ -1,0 +1,101 @@
+//! Drops the messages that a queue's rules do not let it keep. Only a queue's first message expires, or gives
+//! way to a length limit.
+
+use super::Execution;
+use crate::drops::DropReason;
+use crate::limits::ENTRY_WORK;
+use crate::output::MessageId;
+use crate::rules::Overflow;
+use crate::state::letters::Letter;
+use crate::state::lists::Reference;
+use crate::state::records::{LetterId, QueueId};
+use crate::state::timers::{Deadline, Purpose};
+
+/// A command begins below [`ENTRY_WORK`], so this leaves it at least as much for dropping.
+const DROPPING_WORK: usize = 2 * ENTRY_WORK;
+
+impl Execution<'_> {
+    /// Drops messages from the head of a queue, and returns true if one is then ready for delivery.
+    ///
+    /// When the entry has done its work, only one is dropped. The queue then delivers nothing until the
+    /// leader's entries have dropped the rest.
+    pub(super) fn trim(&mut self, queue: QueueId) -> bool {
+        let ready = self.content.topology.queues[queue].ready;
+        let mut has_dropped = false;
+        while let Some(reason) = self.reason_to_drop_head(queue) {
+            if has_dropped && self.work >= DROPPING_WORK {
+                return false;
+            }
+            let Some(reference) = self.content.lists.pop(ready) else { break };
+            self.discard(reference, reason);
+            self.work += 1;
+            has_dropped = true;
+        }
+        self.content.lists.count(ready) != 0
+    }
+
+    /// Makes the queue's timer agree with its first message.
+    pub(super) fn watch_head(&mut self, queue: QueueId) {
+        let purpose = Purpose::Head(queue);
+        let has_more_to_drop = self.reason_to_drop_head(queue).is_some();
+        let head = self.content.lists.first(self.content.topology.queues[queue].ready);
+        let Some(head) = head.filter(|head| has_more_to_drop || head.ttl_ms.is_some()) else {
+            return self.content.timers.cancel(purpose);
+        };
+        let deadline = match self.content.arrivals.deadline(head) {
+            Some(time) if !has_more_to_drop => Deadline::At { time, duration: 0 },
+            _ => Deadline::After(0),
+        };
+        if self.content.timers.deadline(purpose) != Some(deadline) {
+            self.set_timer(purpose, deadline);
+        }
+    }
+
+    /// Returns true if a queue would exceed a length limit with further messages.
+    pub(super) fn would_overflow(&self, queue: QueueId, messages: u64, body_bytes: u64) -> bool {
+        let (queue, lists) = (&self.content.topology.queues[queue], &self.content.lists);
+        queue.rules.has_length_limit()
+            && queue.rules.is_exceeded_by(
+                lists.count(queue.ready) as u64 + messages,
+                lists.body_bytes(queue.ready) + body_bytes,
+            )
+    }
+
+    /// Ends a reference that has been taken from its list.
+    pub(super) fn discard(&mut self, reference: Reference, reason: DropReason) {
+        self.dead_letter_or_drop(reference.queue, reference.message, reason);
+        self.content.release(&reference);
+    }
+
+    /// Ends a message for which a queue has no room.
+    pub(super) fn refuse(&mut self, queue: QueueId, message: MessageId) {
+        if self.content.topology.queues[queue].rules.overflow == Overflow::RejectPublishDlx {
+            self.dead_letter_or_drop(queue, message, DropReason::MaxLength);
+        } else {
+            self.content.counters.count_dropped(DropReason::MaxLength, 1);
+        }
+    }
+
+    fn reason_to_drop_head(&self, id: QueueId) -> Option<DropReason> {
+        let queue = &self.content.topology.queues[id];
+        let head = self.content.lists.first(queue.ready)?;
+        if queue.rules.overflow == Overflow::DropHead && self.would_overflow(id, 0, 0) {
+            return Some(DropReason::MaxLength);
+        }
+        (self.content.arrivals.deadline(head)? <= self.content.counters.now_ms).then_some(DropReason::Expired)
+    }
+
+    fn dead_letter_or_drop(&mut self, queue: QueueId, message: MessageId, reason: DropReason) {
+        let content = &mut *self.content;
+        let record = content.topology.queues.get(queue);
+        let Some((record, route)) = record.and_then(|it| Some((it, it.rules.dead_letters.clone()?))) else {
+            return content.counters.count_dropped(reason, 1);
+        };
+        let queue_name = record.name.clone();
+        let letter =
+            Letter { message, queue, queue_name, list: record.ready, reason, route, is_postponed: false };
+        *content.counters.dead_lettered.entry(reason).or_default() += 1;
+        content.messages.retain(message);
+        content.letters.push(LetterId(content.counters.next_id()), letter);
+    }
+}

@@ -1,0 +1,78 @@
+//! Executes the leader's entry that brings the time, and sets the timers that it fires.
+
+use quorate_amqp_wire::Exception;
+
+use super::Execution;
+use crate::arguments::precondition_failed;
+use crate::limits::ENTRY_WORK;
+use crate::state::clients::Channel;
+use crate::state::records::{QueueId, TimerId};
+use crate::state::timers::{Deadline, Purpose, Timer};
+
+impl Execution<'_> {
+    /// Each of the three parts may do the work of an entry, so that none of them starves another.
+    pub(super) fn expire(&mut self, now_ms: u64, last_id: u64) {
+        self.content.counters.now_ms = now_ms;
+        self.content.arrivals.set_time(last_id, now_ms);
+        while self.work < ENTRY_WORK
+            && let Some(timer) = self.content.timers.next_unstarted(last_id)
+        {
+            self.run_and_dispatch(|this| match timer.deadline.duration() {
+                0 => this.fire(timer),
+                duration => this.set_timer(
+                    timer.purpose,
+                    Deadline::At { time: now_ms.saturating_add(duration), duration },
+                ),
+            });
+        }
+        self.work = 0;
+        while self.work < ENTRY_WORK
+            && let Some(timer) = self.content.timers.next_due(now_ms)
+        {
+            self.run_and_dispatch(|this| this.fire(timer));
+        }
+        self.work = 0;
+        while self.work < ENTRY_WORK
+            && let Some(letter) = self.content.letters.pop(self.content.counters.next_id())
+        {
+            self.run_and_dispatch(|this| this.forward(letter, 0));
+        }
+    }
+
+    pub(super) fn set_timer(&mut self, purpose: Purpose, deadline: Deadline) {
+        self.content.timers.set(TimerId(self.content.counters.next_id()), Timer { purpose, deadline });
+    }
+
+    /// Notes a use of a queue. Its `x-expires` begins anew, and runs only while it has no consumer.
+    pub(super) fn renew(&mut self, queue: QueueId) {
+        let Some(expires_ms) = self.content.topology.queues[queue].rules.expires_ms else { return };
+        if self.content.clients.consumers_by_queue().count(queue) == 0 {
+            self.set_timer(Purpose::Unused(queue), Deadline::After(expires_ms));
+        } else {
+            self.content.timers.cancel(Purpose::Unused(queue));
+        }
+    }
+
+    fn fire(&mut self, Timer { purpose, deadline }: Timer) {
+        self.content.timers.cancel(purpose);
+        match purpose {
+            Purpose::Head(queue) => self.to_dispatch.push_back(queue),
+            Purpose::Unused(queue) => self.remove_queue(queue),
+            Purpose::Delivery(channel, _) => {
+                let Channel { connection, number, .. } = self.content.clients.channels[channel];
+                self.raise(connection, number, timed_out(number, deadline.duration()));
+            }
+            Purpose::Retry(letter) => {
+                let letter = self.content.letters.take_postponed(letter);
+                self.forward(letter, deadline.duration());
+            }
+        }
+    }
+}
+
+fn timed_out(channel: u16, timeout_ms: u64) -> Exception {
+    precondition_failed(format_args!(
+        "delivery acknowledgement on channel {channel} timed out. Timeout value used: {timeout_ms} ms. This \
+         timeout value can be configured, see consumers doc guide to learn more"
+    ))
+}

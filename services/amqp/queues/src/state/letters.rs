@@ -1,0 +1,80 @@
+//! The messages that have left their queues as dead letters, and are yet to be routed.
+//!
+//! The leader's next entry routes them: it has the time for their headers, and can bound the work of copying
+//! them. The letters of one queue keep their order, and the queues take turns.
+
+use quorate_amqp_wire::ShortString;
+use quorate_protocol::layout;
+
+use super::keys;
+use super::records::{LetterId, ListId, QueueId, Records, Writes};
+use super::turns::Turns;
+use crate::drops::DropReason;
+use crate::output::MessageId;
+use crate::rules::DeadLetterRoute;
+
+/// A letter has all that routing needs, because its queue may be deleted before.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Letter {
+    pub message: MessageId,
+    pub queue: QueueId,
+    pub queue_name: ShortString,
+    /// The queue's list of ready messages, which a purge or a deletion ends.
+    pub list: ListId,
+    pub reason: DropReason,
+    pub route: DeadLetterRoute,
+    /// The letter is not in line, but waits for a timer.
+    pub is_postponed: bool,
+}
+
+layout!(struct Letter { message, queue, queue_name, list, reason, route, is_postponed });
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Letters {
+    letters: Records<LetterId, Letter>,
+    pub turns: Turns<QueueId, LetterId>,
+}
+
+impl Letters {
+    pub fn count(&self) -> usize {
+        self.letters.count()
+    }
+
+    pub fn is_postponed(&self, id: LetterId) -> bool {
+        self.letters.get(id).is_some_and(|letter| letter.is_postponed)
+    }
+
+    /// Returns the queue whose letter is next.
+    pub fn next(&self) -> Option<QueueId> {
+        self.turns.next()
+    }
+
+    pub fn push(&mut self, id: LetterId, letter: Letter) {
+        if !letter.is_postponed {
+            self.turns.push(letter.queue, id);
+        }
+        self.letters.insert(id, letter);
+    }
+
+    /// Takes the next letter in line. `turn` must be a new id.
+    pub fn pop(&mut self, turn: u64) -> Option<Letter> {
+        let queue = self.next()?;
+        let id = self.turns.pop(queue)?;
+        self.turns.end_turn(queue, turn);
+        Some(self.letters.remove(id))
+    }
+
+    pub fn take_postponed(&mut self, id: LetterId) -> Letter {
+        self.letters.remove(id)
+    }
+
+    pub fn mark_stored(&mut self) {
+        self.letters.mark_stored();
+        self.turns.mark_stored();
+    }
+
+    pub fn flush(&mut self, writes: &mut Writes) {
+        self.letters.flush(keys::LETTER, writes);
+        self.turns.flush(keys::LETTER_TURN, writes);
+    }
+}

@@ -1,0 +1,104 @@
+//! What must happen at which time.
+//!
+//! A command knows no time, so it sets a timer by a duration. The next
+//! [`Entry::Expire`](crate::Entry::Expire) starts the timer, and a later one fires it.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use quorate_protocol::layout;
+
+use super::keys;
+use super::records::{ChannelId, LetterId, QueueId, Records, TimerId, Writes};
+
+/// What a timer is for. Each purpose has at most one timer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Purpose {
+    /// The first message of a queue may have to be dropped.
+    Head(QueueId),
+    /// The queue's `x-expires`.
+    Unused(QueueId),
+    /// The `x-consumer-timeout` of the delivery with this tag.
+    Delivery(ChannelId, u64),
+    /// The next attempt to route a dead letter.
+    Retry(LetterId),
+}
+
+/// In milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deadline {
+    After(u64),
+    At { time: u64, duration: u64 },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timer {
+    pub purpose: Purpose,
+    pub deadline: Deadline,
+}
+
+layout!(enum Purpose "virtual host: timer" {
+    0 => Head(queue), 1 => Unused(queue), 2 => Delivery(channel, tag), 3 => Retry(letter),
+});
+layout!(enum Deadline "virtual host: deadline" { 0 => After(duration), 1 => At { time, duration } });
+layout!(struct Timer { purpose, deadline });
+
+impl Deadline {
+    pub fn duration(self) -> u64 {
+        let (Deadline::After(duration) | Deadline::At { duration, .. }) = self;
+        duration
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Timers {
+    timers: Records<TimerId, Timer>,
+    by_purpose: BTreeMap<Purpose, TimerId>,
+    unstarted: BTreeSet<TimerId>,
+    running: BTreeSet<(u64, TimerId)>,
+}
+
+impl Timers {
+    pub fn is_empty(&self) -> bool {
+        self.by_purpose.is_empty()
+    }
+
+    pub fn deadline(&self, purpose: Purpose) -> Option<Deadline> {
+        self.by_purpose.get(&purpose).map(|id| self.timers[*id].deadline)
+    }
+
+    /// Returns the oldest timer that has not started, if its id is at most `last_id`.
+    pub fn next_unstarted(&self, last_id: u64) -> Option<Timer> {
+        self.unstarted.first().filter(|id| id.0 <= last_id).map(|id| self.timers[*id])
+    }
+
+    pub fn next_due(&self, now_ms: u64) -> Option<Timer> {
+        self.running.first().filter(|(time, _)| *time <= now_ms).map(|(_, id)| self.timers[*id])
+    }
+
+    /// Replaces the timer of the same purpose.
+    pub fn set(&mut self, id: TimerId, timer: Timer) {
+        self.cancel(timer.purpose);
+        match timer.deadline {
+            Deadline::After(_) => self.unstarted.insert(id),
+            Deadline::At { time, .. } => self.running.insert((time, id)),
+        };
+        self.by_purpose.insert(timer.purpose, id);
+        self.timers.insert(id, timer);
+    }
+
+    pub fn cancel(&mut self, purpose: Purpose) {
+        let Some(id) = self.by_purpose.remove(&purpose) else { return };
+        match self.timers.remove(id).deadline {
+            Deadline::After(_) => self.unstarted.remove(&id),
+            Deadline::At { time, .. } => self.running.remove(&(time, id)),
+        };
+    }
+
+    pub fn mark_stored(&mut self) {
+        self.timers.mark_stored();
+    }
+
+    pub fn flush(&mut self, writes: &mut Writes) {
+        self.timers.flush(keys::TIMER, writes);
+    }
+}
