@@ -12,23 +12,36 @@ pub enum DropReason {
     DeliveryLimit,
     Purged,
     QueueDeleted,
-    /// No queue is bound for a dead letter, or for a message that is not mandatory.
+    /// No queue is bound for a dead letter, a delayed message, or a message that is not mandatory.
     Unroutable,
     /// A dead letter would return to a queue, and no consumer has rejected it since it was there.
     Cycle,
-    /// Routing a dead letter would exceed a limit of the virtual host.
+    /// Routing a dead letter or a delayed message would exceed a limit of the virtual host.
     Overload,
+    /// The exchange that was delaying the message has been deleted.
+    ExchangeDeleted,
 }
 
 layout!(enum DropReason "virtual host: reason" {
     0 => Expired, 1 => Rejected, 2 => MaxLength, 3 => DeliveryLimit, 4 => Purged, 5 => QueueDeleted,
-    6 => Unroutable, 7 => Cycle, 8 => Overload,
+    6 => Unroutable, 7 => Cycle, 8 => Overload, 9 => ExchangeDeleted,
 });
 
 impl DropReason {
-    pub const ALL: [DropReason; 9] = {
+    pub const ALL: [DropReason; 10] = {
         use DropReason::*;
-        [Expired, Rejected, MaxLength, DeliveryLimit, Purged, QueueDeleted, Unroutable, Cycle, Overload]
+        [
+            Expired,
+            Rejected,
+            MaxLength,
+            DeliveryLimit,
+            Purged,
+            QueueDeleted,
+            Unroutable,
+            Cycle,
+            Overload,
+            ExchangeDeleted,
+        ]
     };
 
     /// Returns a label for metrics. The first four are also the reasons in the header `x-death`.
@@ -43,6 +56,7 @@ impl DropReason {
             DropReason::Unroutable => "unroutable",
             DropReason::Cycle => "cycle",
             DropReason::Overload => "overload",
+            DropReason::ExchangeDeleted => "exchange_deleted",
         }
     }
 }

@@ -15,6 +15,7 @@ extern crate alloc;
 mod arguments;
 mod command;
 mod deaths;
+mod delay;
 mod drops;
 mod kind;
 pub mod limits;

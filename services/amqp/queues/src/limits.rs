@@ -17,7 +17,8 @@ pub const DELIVERY_OVERHEAD_BYTES: u64 = 256;
 /// ends all its connections at once.
 pub const ENTRY_WORK: usize = 20_000;
 
-/// Copying this much of a message into its dead letter counts as one unit of [work](ENTRY_WORK).
+/// Copying this much of a message into its dead letter, or after its delay, counts as one unit of
+/// [work](ENTRY_WORK).
 pub const COPY_WORK_BYTES: usize = 256;
 
 /// The header `x-death` keeps this many pairs of a queue and a reason. A dead letter that has passed so many
@@ -27,11 +28,12 @@ pub const MAX_DEATHS: usize = 100;
 /// A virtual host is full while its deferred commands weigh this much.
 pub const MAX_BACKLOG_BYTES: u64 = 64 << 20;
 
-/// One entry frees this many messages of purged and deleted queues, besides as many as it publishes. The
-/// leader proposes further entries for the rest.
+/// One entry frees this many messages of purged and deleted queues and exchanges, besides as many as it
+/// publishes. The leader proposes further entries for the rest.
 pub const CLEANUP_STEP: usize = 1_000;
 
-/// A virtual host is full at this many references: messages, counted for each queue or channel that has them.
+/// A virtual host is full at this many references: messages, counted for each queue, channel or exchange that
+/// has them.
 pub const MAX_REFERENCES: u64 = 2_000_000;
 
 /// A resource of which a virtual host has a limited amount.

@@ -95,7 +95,7 @@ impl Content {
     }
 
     fn references(&self) -> u64 {
-        self.lists.references() + self.letters.count() as u64
+        self.lists.references() + self.letters.count() as u64 + self.timers.delays()
     }
 }
 
@@ -206,8 +206,11 @@ impl<S: Storage> VirtualHost<S> {
     }
 
     pub(crate) fn has_pending_work(&self) -> bool {
-        let Content { backlog, lists, messages, .. } = &self.content;
-        !backlog.is_empty() || lists.has_orphans() || messages.has_unreferenced()
+        let Content { topology, backlog, lists, messages, .. } = &self.content;
+        !backlog.is_empty()
+            || lists.has_orphans()
+            || messages.has_unreferenced()
+            || topology.abandoned.count() != 0
     }
 
     pub(crate) fn apply(&mut self, index: u64, entry: Entry, replies: Replies) {

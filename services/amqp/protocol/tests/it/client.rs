@@ -95,6 +95,16 @@ pub fn declare_with_dead_letters(queue: &str, target: &str, further: &[(&str, Va
     QueueDeclare { arguments: route.iter().chain(further).copied().collect(), ..declare(queue) }
 }
 
+pub fn declare_delaying(exchange: &str, routing_type: &str) -> ExchangeDeclare {
+    let arguments = table([("x-delayed-type", routing_type.into())]);
+    ExchangeDeclare {
+        exchange: short(exchange),
+        kind: short("x-delayed-message"),
+        arguments,
+        ..Default::default()
+    }
+}
+
 pub fn bind(queue: &str, exchange: &str, routing_key: &str) -> QueueBind {
     QueueBind {
         queue: short(queue),

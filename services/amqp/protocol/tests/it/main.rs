@@ -4,6 +4,7 @@ mod client;
 mod cluster;
 mod connections;
 mod dead_letters;
+mod delays;
 mod differential;
 mod expiry;
 mod failover;

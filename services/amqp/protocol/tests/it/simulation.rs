@@ -8,8 +8,8 @@
 mod history;
 mod pipeline;
 
-use quorate_amqp_wire::Method;
 use quorate_amqp_wire::method::*;
+use quorate_amqp_wire::{Method, Value};
 use quorate_group::machine::Input;
 use quorate_kv::MemoryStorage;
 use quorate_protocol::codec::{Reader, Writer};
@@ -159,7 +159,8 @@ impl World {
                 let body = self.history.publish(socket, padding);
                 self.pipeline.iter_mut().for_each(|it| it.on_publish(&body, self.cluster.wall_ms));
                 let properties = client::properties(Some(self.random.below(2) as u8), None);
-                message(1, to("amq.fanout", ""), &properties, &body)
+                let delay = client::table([("x-delay", Value::I32(1_000))]);
+                message(1, to("amq.fanout", ""), &properties.with_headers(&delay), &body)
             }
             Some(_) => match self.history.settle(socket, requeue) {
                 Some(delivery_tag) if requeue => method(1, BasicReject { delivery_tag, requeue }),

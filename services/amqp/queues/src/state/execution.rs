@@ -8,6 +8,7 @@ mod bindings;
 mod channels;
 mod consuming;
 mod dead_letters;
+mod delays;
 mod direct_replies;
 mod dispatch;
 mod dropping;
@@ -170,8 +171,9 @@ impl<'a> Execution<'a> {
         }
     }
 
-    /// Frees messages of purged and deleted queues.
+    /// Frees messages of purged and deleted queues, and of deleted exchanges.
     fn clean(&mut self) {
+        self.drop_abandoned_delays();
         for _ in 0..CLEANUP_STEP + self.content.messages.new_count() {
             let Some(reference) = self.content.lists.pop_orphaned() else { break };
             self.content.release(&reference);

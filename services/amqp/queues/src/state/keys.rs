@@ -43,3 +43,5 @@ pub fn parse(key: &[u8]) -> Option<(u8, Vec<u64>)> {
     let (numbers, []) = rest.as_chunks() else { return None };
     Some((*kind, numbers.iter().copied().map(u64::from_be_bytes).collect()))
 }
+/// By exchange.
+pub const ABANDONED: u8 = 18;

@@ -23,7 +23,7 @@ use crate::output::MessageId;
 const KEY: Malformed = Malformed("virtual host: key");
 
 /// A record is loaded after those that it refers to.
-const ORDER: [u8; 17] = [
+const ORDER: [u8; 18] = [
     keys::COUNTERS,
     keys::FEED,
     keys::MESSAGE,
@@ -40,6 +40,7 @@ const ORDER: [u8; 17] = [
     keys::BACKLOG_TURN,
     keys::LETTER,
     keys::LETTER_TURN,
+    keys::ABANDONED,
     keys::TIMER,
 ];
 
@@ -167,13 +168,18 @@ impl Content {
                 letters.push(LetterId(id), letter);
             }
             keys::LETTER_TURN => require(letters.turns.load(QueueId(id), Reader::whole(value)?))?,
+            keys::ABANDONED => topology.abandoned.insert(ExchangeId(id), Reader::whole(value)?),
             keys::TIMER => {
                 let timer: Timer = Reader::whole(value)?;
                 require(match timer.purpose {
                     Purpose::Head(queue) | Purpose::Unused(queue) => topology.has(Destination::Queue(queue)),
                     Purpose::Delivery(channel, _) => clients.channels.get(channel).is_some(),
                     Purpose::Retry(letter) => letters.is_postponed(letter),
+                    Purpose::Delay(_, message) => messages.size(message).is_some(),
                 })?;
+                if let Purpose::Delay(_, message) = timer.purpose {
+                    messages.retain(message);
+                }
                 timers.set(TimerId(id), timer);
             }
             _ => return Err(KEY),

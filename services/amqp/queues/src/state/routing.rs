@@ -8,27 +8,51 @@ use quorate_amqp_wire::{Exception, Table};
 
 use super::records::{ExchangeId, QueueId};
 use super::topology::{Destination, ExchangeType, Targets, Topology};
+use crate::delay;
 use crate::limits::HEADER_STEP_BYTES;
 use crate::matching::{self, Headers, Steps};
 
+/// Where a message goes.
+#[derive(Default)]
+pub struct Reached {
+    pub queues: BTreeSet<QueueId>,
+    /// The exchanges that hold it back, each with the delay in milliseconds.
+    pub delays: Vec<(ExchangeId, u32)>,
+}
+
+impl Reached {
+    pub fn count(&self) -> usize {
+        self.queues.len() + self.delays.len()
+    }
+}
+
 impl Topology {
-    /// Returns the queues that an exchange routes to. `None` is the default exchange.
+    /// Routes a message from an exchange. `None` is the default exchange.
     pub fn route(
         &self,
         exchange: Option<ExchangeId>,
         routing_keys: &BTreeSet<&str>,
         headers: &Table,
         steps: &mut Steps,
-    ) -> Result<BTreeSet<QueueId>, Exception> {
+    ) -> Result<Reached, Exception> {
         let Some(exchange) = exchange else {
-            return Ok(routing_keys.iter().filter_map(|key| self.queue_named(key)).collect());
+            let queues = routing_keys.iter().filter_map(|key| self.queue_named(key)).collect();
+            return Ok(Reached { queues, delays: Vec::new() });
         };
+        let delay_ms = LazyCell::new(|| delay::requested(headers));
         let headers = LazyCell::new(|| Headers::new(headers));
-        let mut queues = BTreeSet::new();
+        let mut reached = Reached::default();
         let mut visited = BTreeSet::from([exchange]);
         let mut pending = Vec::from([exchange]);
         while let Some(id) = pending.pop() {
             let exchange = &self.exchanges[id];
+            if exchange.is_delaying
+                && let Some(delay_ms) = *delay_ms
+            {
+                steps.take(1)?;
+                reached.delays.push((id, delay_ms));
+                continue;
+            }
             let has_conditions = exchange.kind == ExchangeType::Headers;
             let mut found = Vec::new();
             for (destination, arguments) in
@@ -43,12 +67,12 @@ impl Topology {
             found.extend(alternate.and_then(|name| self.exchange_named(name)).map(Destination::Exchange));
             for destination in found {
                 match destination {
-                    Destination::Queue(queue) => _ = queues.insert(queue),
+                    Destination::Queue(queue) => _ = reached.queues.insert(queue),
                     Destination::Exchange(next) => pending.extend(visited.insert(next).then_some(next)),
                 }
             }
         }
-        Ok(queues)
+        Ok(reached)
     }
 
     /// Returns the bindings of one exchange that match any of the routing keys, each once.

@@ -8,7 +8,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use quorate_protocol::layout;
 
 use super::keys;
-use super::records::{ChannelId, LetterId, QueueId, Records, TimerId, Writes};
+use super::records::{ChannelId, ExchangeId, LetterId, QueueId, Records, TimerId, Writes};
+use crate::output::MessageId;
 
 /// What a timer is for. Each purpose has at most one timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +22,8 @@ pub enum Purpose {
     Delivery(ChannelId, u64),
     /// The next attempt to route a dead letter.
     Retry(LetterId),
+    /// The end of a message's `x-delay`. The timer counts as a reference to the message.
+    Delay(ExchangeId, MessageId),
 }
 
 /// In milliseconds.
@@ -38,6 +41,7 @@ pub struct Timer {
 
 layout!(enum Purpose "virtual host: timer" {
     0 => Head(queue), 1 => Unused(queue), 2 => Delivery(channel, tag), 3 => Retry(letter),
+    4 => Delay(exchange, message),
 });
 layout!(enum Deadline "virtual host: deadline" { 0 => After(duration), 1 => At { time, duration } });
 layout!(struct Timer { purpose, deadline });
@@ -55,11 +59,24 @@ pub struct Timers {
     by_purpose: BTreeMap<Purpose, TimerId>,
     unstarted: BTreeSet<TimerId>,
     running: BTreeSet<(u64, TimerId)>,
+    delays: u64,
 }
 
 impl Timers {
     pub fn is_empty(&self) -> bool {
         self.by_purpose.is_empty()
+    }
+
+    /// Returns the number of delayed messages.
+    pub fn delays(&self) -> u64 {
+        self.delays
+    }
+
+    pub fn first_delayed_by(&self, exchange: ExchangeId) -> Option<MessageId> {
+        match self.by_purpose.range(Purpose::Delay(exchange, MessageId(0))..).next()? {
+            (Purpose::Delay(found, message), _) if *found == exchange => Some(*message),
+            _ => None,
+        }
     }
 
     pub fn deadline(&self, purpose: Purpose) -> Option<Deadline> {
@@ -82,12 +99,14 @@ impl Timers {
             Deadline::After(_) => self.unstarted.insert(id),
             Deadline::At { time, .. } => self.running.insert((time, id)),
         };
+        self.delays += u64::from(matches!(timer.purpose, Purpose::Delay(..)));
         self.by_purpose.insert(timer.purpose, id);
         self.timers.insert(id, timer);
     }
 
     pub fn cancel(&mut self, purpose: Purpose) {
         let Some(id) = self.by_purpose.remove(&purpose) else { return };
+        self.delays -= u64::from(matches!(purpose, Purpose::Delay(..)));
         match self.timers.remove(id).deadline {
             Deadline::After(_) => self.unstarted.remove(&id),
             Deadline::At { time, .. } => self.running.remove(&(time, id)),

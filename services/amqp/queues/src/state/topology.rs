@@ -12,8 +12,8 @@ use quorate_protocol::layout;
 
 use super::keys;
 use super::records::{BindingId, ConnectionId, ExchangeId, ListId, MultiMap, QueueId, Records, Writes};
-use crate::matching;
 use crate::rules::QueueRules;
+use crate::{delay, matching};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExchangeType {
@@ -33,6 +33,8 @@ pub struct Exchange {
     pub is_durable: bool,
     pub is_auto_delete: bool,
     pub is_internal: bool,
+    /// The type is `x-delayed-message`, and `kind` is its argument `x-delayed-type`.
+    pub is_delaying: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -62,11 +64,22 @@ pub struct Binding {
     pub arguments: Table,
 }
 
-layout!(enum ExchangeType "virtual host: exchange type" { 0 => Direct, 1 => Fanout, 2 => Topic, 3 => Headers });
-layout!(struct Exchange { name, kind, alternate, arguments; flags is_durable, is_auto_delete, is_internal });
+layout!(enum ExchangeType "virtual host: exchange type" {
+    0 => Direct, 1 => Fanout, 2 => Topic, 3 => Headers,
+});
+layout!(struct Exchange {
+    name, kind, alternate, arguments; flags is_durable, is_auto_delete, is_internal, is_delaying
+});
 layout!(struct Queue { name, owner, ready, arguments, rules; flags is_durable, is_auto_delete });
 layout!(enum Destination "virtual host: destination" { 0 => Queue(queue), 1 => Exchange(exchange) });
 layout!(struct Binding { source, destination, routing_key, arguments });
+
+impl Exchange {
+    /// Returns the type as it was declared.
+    pub fn type_name(&self) -> &'static str {
+        if self.is_delaying { delay::EXCHANGE_TYPE } else { self.kind.name() }
+    }
+}
 
 impl ExchangeType {
     pub fn from_name(name: &str) -> Option<ExchangeType> {
@@ -98,6 +111,8 @@ pub struct Topology {
     pub exchanges: Records<ExchangeId, Exchange>,
     pub queues: Records<QueueId, Queue>,
     bindings: Records<BindingId, Binding>,
+    /// The deleted exchanges whose delayed messages await cleanup. The values have no meaning.
+    pub abandoned: Records<ExchangeId, bool>,
     exchanges_by_name: BTreeMap<ShortString, ExchangeId>,
     queues_by_name: BTreeMap<ShortString, QueueId>,
     queues_by_owner: MultiMap<ConnectionId, QueueId>,
@@ -222,6 +237,9 @@ impl Topology {
             let exchange = self.exchanges.remove(id);
             self.argument_bytes -= exchange.arguments.as_bytes().len();
             self.exchanges_by_name.remove(&exchange.name);
+            if exchange.is_delaying {
+                self.abandoned.insert(id, true);
+            }
         }
     }
 
@@ -259,11 +277,13 @@ impl Topology {
         self.exchanges.mark_stored();
         self.queues.mark_stored();
         self.bindings.mark_stored();
+        self.abandoned.mark_stored();
     }
 
     pub fn flush(&mut self, writes: &mut Writes) {
         self.exchanges.flush(keys::EXCHANGE, writes);
         self.queues.flush(keys::QUEUE, writes);
         self.bindings.flush(keys::BINDING, writes);
+        self.abandoned.flush(keys::ABANDONED, writes);
     }
 }

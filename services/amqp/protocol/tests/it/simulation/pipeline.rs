@@ -1,9 +1,9 @@
 //! Queues with rules, and transactional workers, beside the plain queues of a simulation.
 //!
-//! Every message also enters `source`, which has dead letters, and `lossy`, which has none. A worker moves a
-//! message from `source` to both `left` and `right` in one transaction, or rejects it. `right` refuses
-//! publishes when it is full. At the end, the queues show what has become of each message. A violation begins
-//! with one of these names.
+//! Every message, in half of the runs after a delay, also enters `source`, which has dead letters, and
+//! `lossy`, which has none. A worker moves a message from `source` to both `left` and `right` in one
+//! transaction, or rejects it. `right` refuses publishes when it is full. At the end, the queues show what
+//! has become of each message. A violation begins with one of these names.
 //!
 //! | name | promise |
 //! |---|---|
@@ -61,9 +61,8 @@ impl Pipeline {
         ] {
             cluster.call(admin, queue);
         }
-        ["source", "lossy"]
-            .into_iter()
-            .for_each(|queue| _ = cluster.call(admin, bind(queue, "amq.fanout", "")));
+        let exchange = if random.percent(50) { "amq.fanout" } else { declare_delay(cluster, admin) };
+        ["source", "lossy"].into_iter().for_each(|queue| _ = cluster.call(admin, bind(queue, exchange, "")));
         let workers = [(); 2].map(|()| connect(cluster, &mut random));
         Pipeline { random, declared, workers, published_ms: BTreeMap::new(), rejected: BTreeSet::new() }
     }
@@ -167,6 +166,14 @@ impl Pipeline {
                 _ => true,
             }
     }
+}
+
+/// Makes the messages pass a delaying exchange, and returns its name.
+fn declare_delay(cluster: &mut Cluster, admin: usize) -> &'static str {
+    cluster.call(admin, client::declare_delaying("delay", "fanout"));
+    let (source, destination) = (client::short("amq.fanout"), client::short("delay"));
+    cluster.call(admin, ExchangeBind { source, destination, ..Default::default() });
+    "delay"
 }
 
 fn connect(cluster: &mut Cluster, random: &mut Random) -> usize {

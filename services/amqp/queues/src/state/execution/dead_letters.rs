@@ -51,20 +51,22 @@ impl Execution<'_> {
         };
         let stored = self.compose(letter).ok_or(DropReason::Unroutable)?;
         let headers = stored.message.properties.headers();
-        let mut queues =
+        let mut reached =
             self.route(exchange, &stored, &headers, &mut Steps::default()).or(Err(DropReason::Overload))?;
-        if queues.is_empty() {
+        if reached.count() == 0 {
             return Err(DropReason::Unroutable);
         }
         let trail = Trail::new(&headers);
-        queues.retain(|queue| !trail.has(&self.content.topology.queues[*queue].name));
+        reached.queues.retain(|queue| !trail.has(&self.content.topology.queues[*queue].name));
         // The first queue takes over the letter's own reference.
-        let further = queues.len().checked_sub(1).ok_or(DropReason::Cycle)?;
+        let further = reached.count().checked_sub(1).ok_or(DropReason::Cycle)?;
         self.check_references(further).or(Err(DropReason::Overload))?;
-        if may_wait && queues.iter().any(|queue| self.refuses(*queue, 1, stored.message.body.len() as u64)) {
+        if may_wait
+            && reached.queues.iter().any(|queue| self.refuses(*queue, 1, stored.message.body.len() as u64))
+        {
             return Err(DropReason::MaxLength);
         }
-        Ok(Routed { stored, ttl_ms: None, queues })
+        Ok(Routed { stored, ttl_ms: None, reached })
     }
 
     fn compose(&mut self, letter: &Letter) -> Option<Stored> {

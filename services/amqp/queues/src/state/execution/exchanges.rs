@@ -1,13 +1,13 @@
 //! Declares and deletes exchanges.
 
 use quorate_amqp_wire::method::{ExchangeDeclare, ExchangeDeclareOk, ExchangeDelete, ExchangeDeleteOk};
-use quorate_amqp_wire::{Exception, ReplyCode, ShortString, Table};
+use quorate_amqp_wire::{Exception, ReplyCode, ShortString, Table, Value};
 
 use super::{Execution, without_line_breaks};
 use crate::arguments::{self, check_equal, precondition_failed};
-use crate::limits;
 use crate::state::records::{ChannelId, ExchangeId};
 use crate::state::topology::{Exchange, ExchangeType};
+use crate::{delay, limits};
 
 /// Clients can neither create nor delete exchanges whose names begin like this, and cannot create such
 /// queues.
@@ -32,6 +32,7 @@ impl Execution<'_> {
                 is_durable: true,
                 is_auto_delete: false,
                 is_internal: false,
+                is_delaying: false,
             };
             self.content.topology.add_exchange(ExchangeId(self.content.counters.next_id()), exchange);
         }
@@ -65,15 +66,15 @@ impl Execution<'_> {
         name: ShortString,
         declare: ExchangeDeclare,
     ) -> Result<(), Exception> {
-        let kind = ExchangeType::from_name(&declare.kind);
-        let kind = kind
-            .ok_or_else(|| precondition_failed(format_args!("unknown exchange type '{}'", declare.kind)))?;
+        let is_delaying = &*declare.kind == delay::EXCHANGE_TYPE;
+        let kind = routing_type(&declare, is_delaying)?;
         refuse_default(&name)?;
         let subject = self.subject("exchange", &name);
         let topology = &self.content.topology;
         if let Some(id) = topology.exchange_named(&name) {
             let current = &topology.exchanges[id];
-            check_equal("type", subject, kind, current.kind)?;
+            check_equal("type", subject, &*declare.kind, current.type_name())?;
+            check_equal("x-delayed-type", subject, kind, current.kind)?;
             check_equal("durable", subject, declare.durable, current.is_durable)?;
             check_equal("auto_delete", subject, declare.auto_delete, current.is_auto_delete)?;
             check_equal("internal", subject, declare.internal, current.is_internal)?;
@@ -92,6 +93,7 @@ impl Execution<'_> {
             is_durable: declare.durable,
             is_auto_delete: declare.auto_delete,
             is_internal: declare.internal,
+            is_delaying,
         };
         self.content.topology.add_exchange(ExchangeId(self.content.counters.next_id()), exchange);
         Ok(())
@@ -122,6 +124,16 @@ impl Execution<'_> {
     pub(super) fn check_room_for(&self, arguments: &Table) -> Result<(), Exception> {
         limits::ARGUMENT_BYTES.check(self.content.topology.argument_bytes() + arguments.as_bytes().len())
     }
+}
+
+fn routing_type(declare: &ExchangeDeclare, is_delaying: bool) -> Result<ExchangeType, Exception> {
+    if is_delaying {
+        let name = declare.arguments.get("x-delayed-type").and_then(Value::as_str);
+        let why = "Invalid argument, 'x-delayed-type' must be an existing exchange type";
+        return name.and_then(ExchangeType::from_name).ok_or_else(|| precondition_failed(why));
+    }
+    ExchangeType::from_name(&declare.kind)
+        .ok_or_else(|| precondition_failed(format_args!("unknown exchange type '{}'", declare.kind)))
 }
 
 pub(super) fn refuse_default(exchange: &str) -> Result<(), Exception> {

@@ -16,13 +16,15 @@ use crate::output::{MessageId, Reply};
 use crate::rules::{self, Overflow};
 use crate::state::lists::Reference;
 use crate::state::records::{ChannelId, ExchangeId, QueueId};
+use crate::state::routing::Reached;
+use crate::state::timers::{Deadline, Purpose};
 use crate::stored::Stored;
 
 /// A message that has been checked and routed. Nothing has changed yet.
 pub(super) struct Routed {
     pub stored: Stored,
     pub ttl_ms: Option<u64>,
-    pub queues: BTreeSet<QueueId>,
+    pub reached: Reached,
 }
 
 impl Execution<'_> {
@@ -44,7 +46,7 @@ impl Execution<'_> {
         message: Message,
     ) -> Result<(), Exception> {
         let routed = self.prepare(channel, message, &mut Steps::default())?;
-        let is_taken = match self.check_references(routed.queues.len()) {
+        let is_taken = match self.check_references(routed.reached.count()) {
             Ok(()) => self.enqueue_or_return(channel, is_mandatory, routed),
             Err(_) if self.content.clients.channels[channel].confirmed.is_some() => false,
             Err(full) => return Err(full),
@@ -73,8 +75,8 @@ impl Execution<'_> {
         let headers = message.properties.headers();
         arguments::check_routing_headers(&headers)?;
         let stored = Stored::new(message, &headers);
-        let queues = self.route(exchange, &stored, &headers, steps)?;
-        Ok(Routed { stored, ttl_ms, queues })
+        let reached = self.route(exchange, &stored, &headers, steps)?;
+        Ok(Routed { stored, ttl_ms, reached })
     }
 
     pub(super) fn route(
@@ -83,12 +85,12 @@ impl Execution<'_> {
         stored: &Stored,
         headers: &Table,
         steps: &mut Steps,
-    ) -> Result<BTreeSet<QueueId>, Exception> {
+    ) -> Result<Reached, Exception> {
         let routing_keys: BTreeSet<&str> = stored.visible_keys(headers).chain(stored.hidden_keys()).collect();
         let before = steps.0;
-        let queues = self.content.topology.route(exchange, &routing_keys, headers, steps);
+        let reached = self.content.topology.route(exchange, &routing_keys, headers, steps);
         self.work += steps.0 - before + routing_keys.len();
-        queues
+        reached
     }
 
     pub(super) fn check_references(&self, further: usize) -> Result<(), Exception> {
@@ -112,7 +114,7 @@ impl Execution<'_> {
         is_mandatory: bool,
         routed: Routed,
     ) -> bool {
-        if !routed.queues.is_empty() {
+        if routed.reached.count() != 0 {
             return self.enqueue(routed);
         }
         let Message { exchange, routing_key, .. } = &routed.stored.message;
@@ -146,14 +148,18 @@ impl Execution<'_> {
     }
 
     /// Returns false if a queue has refused the message.
-    pub(super) fn enqueue(&mut self, Routed { stored, ttl_ms, queues }: Routed) -> bool {
-        self.work += queues.len();
+    pub(super) fn enqueue(&mut self, Routed { stored, ttl_ms, reached }: Routed) -> bool {
+        self.work += reached.count();
         let message = MessageId(self.content.counters.next_id());
         let priority = stored.message.properties.priority().unwrap_or(0);
         let body_bytes = u32::try_from(stored.message.body.len()).expect("an entry is shorter than 4 GiB");
         self.content.messages.insert(message, stored);
+        for (exchange, delay_ms) in reached.delays {
+            self.content.messages.retain(message);
+            self.set_timer(Purpose::Delay(exchange, message), Deadline::After(delay_ms.into()));
+        }
         let mut is_taken = true;
-        for queue in queues {
+        for queue in reached.queues {
             if self.refuses(queue, 1, body_bytes.into()) {
                 is_taken = false;
                 self.refuse(queue, message);

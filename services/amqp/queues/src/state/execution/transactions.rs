@@ -101,9 +101,9 @@ impl Execution<'_> {
 
     /// A queue must have room for all its messages, even if consumers would take some at once.
     fn plan_room(&self, routed: &Routed, plan: &mut Plan) -> Result<(), Exception> {
-        plan.references += routed.queues.len();
+        plan.references += routed.reached.count();
         self.check_references(plan.references)?;
-        for queue in &routed.queues {
+        for queue in &routed.reached.queues {
             let (messages, body_bytes) = plan.growth.entry(*queue).or_default();
             *messages += 1;
             *body_bytes += routed.stored.message.body.len() as u64;

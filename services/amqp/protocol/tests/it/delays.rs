@@ -1,0 +1,127 @@
+//! Exchanges of the type `x-delayed-message`. The expectations follow the documentation of RabbitMQ's plugin,
+//! which is not part of the differential tests.
+
+use quorate_amqp_wire::Value::{self, I32};
+use quorate_amqp_wire::method::*;
+use quorate_queues::limits::CLEANUP_STEP;
+use quorate_queues::{DropReason, Usage};
+
+use crate::client::{
+    bind, consume, declare, declare_delaying, deliveries, error, get, message, method, names, properties,
+    reject, short, table, to,
+};
+use crate::cluster::Cluster;
+
+/// The exchange `x` routes the key `a.b` to the queue `q`.
+fn start() -> (Cluster, usize) {
+    let (mut cluster, client) = Cluster::with_queues([declare("q")]);
+    cluster.call(client, declare_delaying("x", "topic"));
+    cluster.call(client, bind("q", "x", "a.*"));
+    (cluster, client)
+}
+
+fn delayed(publish: BasicPublish, delay: Value, body: &str) -> Vec<u8> {
+    let properties = properties(None, Some("1000")).with_headers(&table([("x-delay", delay)]));
+    message(1, publish, &properties, body.as_bytes())
+}
+
+#[test]
+fn messages_arrive_in_the_order_of_their_deadlines() {
+    let (mut cluster, client) = start();
+    cluster.call(client, consume("q"));
+    for (delay, body) in [
+        (I32(1_500), "late"),
+        ("500".into(), "string"),
+        (Value::F64(500.5), "fraction"),
+        (I32(0), "zero"),
+        (I32(-500), "negative"),
+        (Value::I64(1 << 32), "huge"),
+        ("soon".into(), "word"),
+    ] {
+        cluster.send(client, &delayed(to("x", "a.b"), delay, body));
+    }
+    let arrivals = [(); 5].map(|()| {
+        let bodies = deliveries(&cluster.received(client)).join(" ");
+        cluster.run_for(1);
+        cluster.check_replicas();
+        bodies
+    });
+    assert_eq!(arrivals, ["zero negative huge word", "", "string fraction", "", "late"]);
+}
+
+#[test]
+fn a_delayed_message_is_confirmed_at_once_and_routed_and_aged_after_its_delay() {
+    let (mut cluster, client) = start();
+    cluster.call(client, ConfirmSelect::default());
+    for key in ["later", "never"] {
+        let publish = delayed(BasicPublish { mandatory: true, ..to("x", key) }, I32(5_000), key);
+        assert_eq!(names(&cluster.exchange(client, &publish)), ["basic.ack"]);
+    }
+    cluster.call(client, bind("q", "x", "later"));
+    cluster.run_for(13);
+    let state = &cluster.members[0].state;
+    assert_eq!([DropReason::Unroutable, DropReason::Expired].map(|it| state.dropped(it)), [1, 0]);
+    assert_eq!(cluster.depth(client, "q"), 1);
+    cluster.run_for(1);
+    assert_eq!(cluster.members[0].state.dropped(DropReason::Expired), 1);
+}
+
+#[test]
+fn a_dead_letter_is_delayed_but_no_message_twice() {
+    let (mut cluster, client) = start();
+    let route =
+        table([("x-dead-letter-exchange", "x".into()), ("x-dead-letter-routing-key", "retry".into())]);
+    cluster.call(client, QueueDeclare { arguments: route, ..declare("work") });
+    cluster.call(client, bind("work", "x", "retry"));
+    cluster.exchange(client, &delayed(to("", "work"), I32(500), "m"));
+    cluster.call(client, get("work"));
+    cluster.call(client, reject(1, false));
+    assert_eq!(cluster.depth(client, "work"), 0);
+    cluster.run_for(2);
+    let (properties, _) = cluster.call(client, get("work")).remove(0).content.unwrap();
+    assert_eq!(properties.headers().get("x-delay"), Some(I32(-500)));
+    cluster.call(client, reject(2, false));
+    assert_eq!(cluster.depth(client, "work"), 1);
+}
+
+#[test]
+fn deleting_the_exchange_frees_its_messages_in_steps() {
+    let (mut cluster, client) = start();
+    let count = 3 * CLEANUP_STEP;
+    cluster.exchange(client, &delayed(to("x", "a.b"), I32(500), "m").repeat(count));
+    cluster.run_for(1);
+    assert_eq!(cluster.members[0].state.usage().references, count as u64);
+    let delete = ExchangeDelete { exchange: short("x"), ..Default::default() };
+    cluster.send(
+        client,
+        &[method(1, delete), method(1, declare_delaying("x", "fanout")), method(1, bind("q", "x", ""))]
+            .concat(),
+    );
+    cluster.run_once();
+    cluster.check_replicas();
+    assert_eq!(cluster.members[0].state.usage().messages, 2 * CLEANUP_STEP as u64);
+    // The rest is due before it is freed, and must not reach the new exchange.
+    cluster.run_for(1);
+    let state = &cluster.members[0].state;
+    assert_eq!((state.dropped(DropReason::ExchangeDeleted), state.usage()), (count as u64, Usage::default()));
+}
+
+#[test]
+fn both_types_of_a_delaying_exchange_are_checked() {
+    for (request, why) in [
+        (declare_delaying("y", "x-delayed-message"), "must be an existing exchange type"),
+        (
+            ExchangeDeclare { arguments: table([]), ..declare_delaying("y", "") },
+            "must be an existing exchange type",
+        ),
+        (declare_delaying("x", "direct"), "received 'direct' but current is 'topic'"),
+        (
+            ExchangeDeclare { kind: short("topic"), ..declare_delaying("x", "topic") },
+            "current is 'x-delayed-message'",
+        ),
+    ] {
+        let (mut cluster, client) = start();
+        assert_eq!(names(&cluster.call(client, declare_delaying("x", "topic"))), ["exchange.declare_ok"]);
+        assert!(error(&cluster.call(client, request)).1.ends_with(why), "{why}");
+    }
+}

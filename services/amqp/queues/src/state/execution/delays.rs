@@ -1,0 +1,51 @@
+//! Routes delayed messages. The bindings at the end of the delay count, and a message's TTL begins then.
+
+use super::Execution;
+use super::publishing::Routed;
+use crate::drops::DropReason;
+use crate::limits::{CLEANUP_STEP, COPY_WORK_BYTES};
+use crate::matching::Steps;
+use crate::output::MessageId;
+use crate::state::records::ExchangeId;
+use crate::state::timers::Purpose;
+use crate::{delay, rules};
+
+impl Execution<'_> {
+    pub(super) fn end_delay(&mut self, exchange: ExchangeId, message: MessageId) {
+        match self.route_delayed(exchange, message) {
+            Ok(routed) => _ = self.enqueue(routed),
+            Err(reason) => self.content.counters.count_dropped(reason, 1),
+        }
+        self.content.messages.release(message);
+    }
+
+    pub(super) fn drop_abandoned_delays(&mut self) {
+        let content = &mut *self.content;
+        for _ in 0..CLEANUP_STEP + content.messages.new_count() {
+            let Some((exchange, _)) = content.topology.abandoned.first_from(ExchangeId(0)) else { break };
+            let Some(message) = content.timers.first_delayed_by(exchange) else {
+                content.topology.abandoned.remove(exchange);
+                continue;
+            };
+            content.timers.cancel(Purpose::Delay(exchange, message));
+            content.messages.release(message);
+            content.counters.count_dropped(DropReason::ExchangeDeleted, 1);
+        }
+    }
+
+    fn route_delayed(&mut self, exchange: ExchangeId, message: MessageId) -> Result<Routed, DropReason> {
+        self.content.topology.exchanges.get(exchange).ok_or(DropReason::ExchangeDeleted)?;
+        let mut stored = self.content.messages.read(message, self.store).ok_or(DropReason::Unroutable)?;
+        self.work += stored.message.size() / COPY_WORK_BYTES;
+        stored.message.properties = delay::mark_as_served(&stored.message.properties);
+        let headers = stored.message.properties.headers();
+        let reached = self
+            .route(Some(exchange), &stored, &headers, &mut Steps::default())
+            .or(Err(DropReason::Overload))?;
+        // The first queue takes over the timer's reference.
+        let further = reached.count().checked_sub(1).ok_or(DropReason::Unroutable)?;
+        self.check_references(further).or(Err(DropReason::Overload))?;
+        let ttl_ms = rules::expiration_ms(&stored.message.properties).ok().flatten();
+        Ok(Routed { stored, ttl_ms, reached })
+    }
+}
