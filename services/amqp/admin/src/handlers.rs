@@ -82,6 +82,11 @@ impl pb::queues_server::Queues for QueuesAdmin {
         queues::publish(&caller, request).await.map(Response::new)
     }
 
+    async fn queue_move(&self, request: Request<pb::QueueMoveRequest>) -> RpcResult<pb::QueueMoveResponse> {
+        let (caller, request) = self.0.admit(request)?;
+        queues::move_messages(&caller, request).await.map(Response::new)
+    }
+
     async fn queue_purge(
         &self,
         request: Request<pb::QueuePurgeRequest>,

@@ -1,4 +1,4 @@
-//! Lists, inspects, purges and deletes queues, and publishes to them.
+//! Lists, inspects, purges and deletes queues, and publishes and moves messages.
 
 use quorate_admin::{Caller, users};
 use quorate_amqp_host::calls::{Peeked, Request, Response};
@@ -122,6 +122,38 @@ pub async fn publish(
     Ok(pb::QueuePublishResponse {})
 }
 
+pub async fn move_messages(
+    caller: &Caller<'_>,
+    request: pb::QueueMoveRequest,
+) -> Result<pb::QueueMoveResponse, Status> {
+    let pb::QueueMoveRequest { virtual_host, from, to, count } = request;
+    let wanted = Request::Move {
+        from: short("the name of a queue", &from)?,
+        to: short("the name of a queue", &to)?,
+        count,
+    };
+    require_queue(caller, &virtual_host, Privilege::Write, &from).await?;
+    if from == to {
+        return Err(Status::invalid_argument("quorate: name two different queues"));
+    }
+    let Response::Moved(messages) = call(caller, &virtual_host, Privilege::Write, wanted).await? else {
+        return Err(unexpected());
+    };
+    Ok(pb::QueueMoveResponse { messages })
+}
+
+async fn require_queue(
+    caller: &Caller<'_>,
+    given: &str,
+    needed: Privilege,
+    name: &str,
+) -> Result<(), Status> {
+    match call(caller, given, needed, Request::Queue { name: name.into(), messages: 0 }).await? {
+        Response::Queue(None) => Err(no_queue(name)),
+        _ => Ok(()),
+    }
+}
+
 pub async fn purge(
     caller: &Caller<'_>,
     request: pb::QueuePurgeRequest,
@@ -141,10 +173,7 @@ pub async fn delete(
 ) -> Result<pb::QueueDeleteResponse, Status> {
     let pb::QueueDeleteRequest { virtual_host, name, force } = request;
     // AMQP reports no error for an absent queue, but an operator must learn of a mistyped name.
-    let wanted = Request::Queue { name: name.clone(), messages: 0 };
-    if call(caller, &virtual_host, Privilege::Admin, wanted).await? == Response::Queue(None) {
-        return Err(no_queue(&name));
-    }
+    require_queue(caller, &virtual_host, Privilege::Admin, &name).await?;
     let queue = short("the name of a queue", &name)?;
     let delete = QueueDelete { queue, if_unused: !force, if_empty: !force, ..QueueDelete::default() };
     match call(caller, &virtual_host, Privilege::Admin, Request::Method(delete.into())).await? {

@@ -28,6 +28,7 @@ const QUEUES: &[Route] = &[
     Route::new("QueueList", "queue/list").need(Need::User),
     Route::new("QueueGet", "queue/get").need(Need::User),
     Route::new("QueuePublish", "queue/publish").need(Need::User).write(),
+    Route::new("QueueMove", "queue/move").need(Need::User),
     Route::new("QueuePurge", "queue/purge")
         .need(Need::User)
         .event("queue purge", detail!(|it: pb::QueuePurgeRequest| queue(&it.virtual_host, &it.name))),

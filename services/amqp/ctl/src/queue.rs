@@ -1,4 +1,4 @@
-//! `quorate queue`: looks into queues, publishes to them, and purges and deletes them.
+//! `quorate queue`: looks into queues, publishes and moves messages, and purges and deletes queues.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -8,12 +8,13 @@ use quorate_api::proto::quorate as pb;
 use quorate_cli::output::with_commas;
 use quorate_cli::{Context, bytes, bytes_of, counted, escaped, incomplete, pair};
 use quorate_client::ClientError;
+use quorate_client::progress::Progress;
 use serde_json::{Value, json};
 
 /// Standard input is read up to this size, which exceeds what any member accepts as a request.
 const MAX_INPUT_BYTES: u64 = 17 << 20;
 
-/// List and inspect the queues of a virtual host; publish to them, purge and delete them
+/// List and inspect the queues of a virtual host; publish, move, purge and delete
 #[derive(Debug, Clone, clap::Args)]
 pub struct Queues {
     /// The virtual host
@@ -48,6 +49,14 @@ enum Action {
         /// A header of the message; can be repeated
         #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
         header: Vec<(String, String)>,
+    },
+    /// Move ready messages to the end of another queue, such as dead letters back to their own
+    Move {
+        from: String,
+        to: String,
+        /// Number of messages [default: as many as are ready now]
+        #[arg(long)]
+        count: Option<u32>,
     },
     /// Discard the ready messages of a queue, permanently
     Purge { name: String },
@@ -86,6 +95,13 @@ impl Queues {
                     .await?;
                 context.output.show(&json!({}), "OK\n")
             }
+            Action::Move { from, to, count } => {
+                move_messages(
+                    &context.without_end(),
+                    pb::QueueMoveRequest { virtual_host, from, to, count: count.unwrap_or(u32::MAX) },
+                )
+                .await
+            }
             Action::Purge { name } => {
                 let messages = client.write(&pb::QueuePurgeRequest { virtual_host, name }).await?.messages;
                 let text = format!("{} discarded\n", counted(messages, "message"));
@@ -106,6 +122,36 @@ fn standard_input() -> Result<bytes::Bytes, ClientError> {
         return Err(ClientError::Input("standard input is larger than a message can be".into()));
     }
     Ok(body.into())
+}
+
+/// Ends after as many messages as were ready at first, since a worker may reject the moved ones back.
+async fn move_messages(context: &Context, mut request: pb::QueueMoveRequest) -> Result<(), ClientError> {
+    let source = pb::QueueGetRequest {
+        virtual_host: request.virtual_host.clone(),
+        name: request.from.clone(),
+        messages: 0,
+    };
+    let ready = context.client.read(&source).await?.queue.ok_or_else(|| incomplete("queue"))?.ready;
+    let wanted = ready.min(request.count.into());
+    let mut progress = Progress::default();
+    let mut moved = 0;
+    loop {
+        request.count = (wanted - moved) as u32;
+        let explain = |error| match moved {
+            0 => error,
+            _ => {
+                ClientError::Explained(Box::new(error), format!("{} moved before", counted(moved, "message")))
+            }
+        };
+        let messages = context.client.write(&request).await.map_err(explain)?.messages;
+        moved += messages;
+        if messages == 0 || moved >= wanted {
+            break;
+        }
+        progress.show(format!("{moved} of {wanted} messages"));
+    }
+    progress.clear();
+    context.output.show(&json!({ "messages": moved }), format!("{} moved\n", counted(moved, "message")))
 }
 
 async fn delete(context: &Context, request: pb::QueueDeleteRequest) -> Result<(), ClientError> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_amqp_wire::Method;
+use quorate_amqp_wire::{Method, ShortString};
 use quorate_feed::FeedId;
 use quorate_kv::DirectoryEntry;
 use quorate_node::Cluster;
@@ -22,6 +22,7 @@ use crate::{blocking, directory, operator};
 
 const MAX_QUEUES: usize = 1_000;
 const MAX_BINDINGS: usize = 1_000;
+const MAX_MOVED_MESSAGES: usize = 1_000;
 const MAX_PEEKED_MESSAGES: usize = 100;
 const MAX_PEEKED_BODY_BYTES: usize = 64 << 10;
 
@@ -42,6 +43,11 @@ pub enum Request {
     },
     Method(Method),
     Publish(Message),
+    Move {
+        from: ShortString,
+        to: ShortString,
+        count: u32,
+    },
     Import {
         step: ImportStep,
         bytes: u64,
@@ -56,6 +62,7 @@ pub enum Response {
     Queue(Option<QueueDetails>),
     Method(Method),
     Imported(ImportOutcome),
+    Moved(u64),
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -100,11 +107,11 @@ pub enum Error {
 
 layout!(enum Request "virtual host: request" {
     0 => Report(feed), 1 => Summary, 2 => Queues { after }, 3 => Queue { name, messages }, 4 => Method(method),
-    5 => Publish(message), 6 => Import { step, bytes },
+    5 => Publish(message), 6 => Import { step, bytes }, 7 => Move { from, to, count },
 });
 layout!(enum Response "virtual host: response" {
     0 => Done, 1 => Summary(summary), 2 => Queues { queues, has_more }, 3 => Queue(details), 4 => Method(method),
-    5 => Imported(outcome),
+    5 => Imported(outcome), 6 => Moved(count),
 });
 layout!(struct Summary { census, messages, bytes, block_reason, is_restoring });
 layout!(struct QueueDetails { summary, bindings, messages });
@@ -187,6 +194,15 @@ pub(crate) async fn answer(
         Request::Publish(message) => {
             summary(&cluster, &host)?.block_reason.map_or(Ok(()), |why| Err(Error::Full(why)))?;
             operator::publish(&host, message).await.map(|()| Response::Done)
+        }
+        Request::Move { from, to, count } => {
+            // A message that is got and then not moved would count as redelivered.
+            let fitting = |state: &VirtualHost<Store>| {
+                take(&mut state.peek(&from), MAX_MOVED_MESSAGES.min(count as usize), |(it, _)| it.size())
+                    .len()
+            };
+            let count = read(&host, fitting).await?;
+            operator::move_messages(&host, from, to, count).await.map(Response::Moved)
         }
         Request::Import { step, bytes } => match host.import(step, bytes).await {
             Ok(outcome) => Ok(Response::Imported(outcome)),

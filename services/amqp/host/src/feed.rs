@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLockReadGuard};
 use quorate_amqp::{ConnectionKey, Event, Multiplexer};
 use quorate_node::entropy;
 use quorate_protocol::NodeId;
-use quorate_queues::{Action, Output};
+use quorate_queues::{Action, Output, VirtualHost};
+use quorate_storage::Store;
 use tokio::sync::Notify;
 
 use crate::driver;
@@ -192,8 +193,10 @@ impl Link {
         Mail { events: std::mem::take(&mut mail.events), ..*mail }
     }
 
-    pub fn has_ended(&self) -> bool {
-        self.mailbox.mail.lock().end.is_some()
+    /// Locks the state, to read the messages of deliveries. Returns `None` once the feed has ended, because a
+    /// restore could then have given their ids to others.
+    pub fn state(&self) -> Option<RwLockReadGuard<'_, VirtualHost<Store>>> {
+        self.host.read().filter(|_| self.mailbox.mail.lock().end.is_none())
     }
 }
 

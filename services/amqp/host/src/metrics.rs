@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use prometheus_client::metrics::MetricType::Gauge;
+use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use quorate_node::Cluster;
 use quorate_node::metrics::family::{Family, Value, label};
-use quorate_queues::QueueSummary;
+use quorate_queues::{DropReason, QueueSummary, VirtualHost};
+use quorate_storage::Store;
 
 use crate::calls::{self, Summary};
 use crate::replica::VirtualHostReplica;
@@ -33,6 +34,18 @@ pub fn families(cluster: &Cluster, led: &[Arc<VirtualHostReplica>]) -> Vec<Famil
         Family { name, help, kind: Gauge, samples: samples.collect() }
     };
     vec![
+        by_reason(
+            led,
+            "quorate_amqp_dropped",
+            "Messages that ended without a consumer or a dead letter",
+            VirtualHost::dropped,
+        ),
+        by_reason(
+            led,
+            "quorate_amqp_dead_lettered",
+            "Messages that became dead letters",
+            VirtualHost::dead_lettered,
+        ),
         by_host("quorate_amqp_messages", "Messages in a virtual host", |it| it.messages),
         by_host("quorate_amqp_message_bytes", "Bytes of messages, which count against the quota", |it| {
             it.bytes
@@ -51,6 +64,21 @@ pub fn families(cluster: &Cluster, led: &[Arc<VirtualHostReplica>]) -> Vec<Famil
         }),
         by_queue("quorate_amqp_queue_consumers", "Consumers of a long queue", |it| it.consumers),
     ]
+}
+
+fn by_reason(
+    led: &[Arc<VirtualHostReplica>],
+    name: &'static str,
+    help: &'static str,
+    count: fn(&VirtualHost<Store>, DropReason) -> u64,
+) -> Family {
+    let mut samples = Vec::new();
+    for (host, state) in led.iter().filter_map(|host| Some((host, host.read()?))) {
+        let labels =
+            |reason: DropReason| vec![("vhost", host.name.clone()), ("reason", reason.name().into())];
+        samples.extend(DropReason::ALL.map(|reason| (labels(reason), number(count(&state, reason)))));
+    }
+    Family { name, help, kind: Counter, samples }
 }
 
 fn longest_queues(host: &VirtualHostReplica) -> impl Iterator<Item = QueueSummary> {

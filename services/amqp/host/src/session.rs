@@ -16,7 +16,7 @@ use quorate_kv::application::Privilege;
 use quorate_node::Cluster;
 use quorate_node::groups::GroupId;
 use quorate_protocol::layout;
-use quorate_queues::Action;
+use quorate_queues::{Action, Operation};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until};
 
@@ -175,9 +175,7 @@ impl Session {
     }
 
     fn fill_output(&mut self) {
-        let link = &self.link;
-        // After the end of the feed, a restore could have given a message's id to another.
-        let lock = || link.host.read().filter(|_| !link.has_ended());
+        let lock = || self.link.state();
         let mut state = None;
         self.connection.write(&mut self.output, |id| state.get_or_insert_with(lock).as_ref()?.message(id));
         if self.output.is_empty() {
@@ -188,7 +186,7 @@ impl Session {
     fn submit(&mut self) {
         let actions = self.connection.take_actions();
         if let Some((tenant, rate)) = self.rate.as_ref().filter(|_| !actions.is_empty()) {
-            let messages = actions.iter().filter(|action| matches!(action, Action::Publish { .. })).count();
+            let messages = actions.iter().map(count_messages).sum::<usize>();
             let now = Instant::now();
             let pause = tenant.charge(*rate, messages as u32, now.into_std());
             self.paused_until =
@@ -269,6 +267,15 @@ impl Session {
             let id = (application.id, "AMQP messages");
             Some((Client::default().join(&self.cluster.node.tenants, id, 0)?, application.quota.rate))
         });
+    }
+}
+
+fn count_messages(action: &Action) -> usize {
+    match action {
+        Action::Commit { operations, .. } => {
+            operations.iter().filter(|it| matches!(it, Operation::Publish { .. })).count()
+        }
+        action => matches!(action, Action::Publish { .. }).into(),
     }
 }
 

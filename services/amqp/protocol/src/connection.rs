@@ -1,13 +1,15 @@
 //! An open connection. It turns frames into actions for the log, and replies into frames.
 //!
-//! It does not know which channels are open or what a method means: the virtual host decides that. Even an
-//! error that it finds itself goes through the log, so that the client first gets the earlier replies.
+//! It gathers transactions, but otherwise does not know which channels are open or what a method means: the
+//! virtual host decides that. Even an error that it finds itself goes through the log, so that the client
+//! first gets the earlier replies.
 //!
 //! It stops reading while too many of its actions are pending, or too many replies are unwritten. So its
 //! memory is bounded, and it cannot fill the feed that it shares with the member's other connections.
 
 mod assembly;
 mod outbox;
+mod transactions;
 
 use alloc::vec::Vec;
 use core::fmt::Display;
@@ -24,6 +26,8 @@ use crate::rights::Rights;
 use assembly::Assembly;
 pub use assembly::MAX_MESSAGE_BYTES;
 use outbox::{Deliveries, Outbox};
+use transactions::Transactions;
+pub use transactions::{MAX_TRANSACTION_BYTES, MAX_TRANSACTION_OPERATIONS};
 
 /// A connection that is closing is dropped when it has written nothing for this long. A busy client needs the
 /// time to read why it is closed.
@@ -60,6 +64,7 @@ pub struct Connection {
     rights: Option<Rights>,
     phase: Phase,
     assembly: Assembly,
+    transactions: Transactions,
     actions: Vec<Action>,
     pending_weight: usize,
     outbox: Outbox,
@@ -88,6 +93,7 @@ impl Connection {
             rights: None,
             phase: Phase::Running,
             assembly: Assembly::default(),
+            transactions: Transactions::default(),
             actions: Vec::new(),
             pending_weight: 0,
             outbox: Outbox::default(),
@@ -125,15 +131,15 @@ impl Connection {
         self.phase == Phase::Finished
     }
 
-    /// Returns the memory of unfinished messages, pending actions, unwritten replies, and the body that is
-    /// being written.
+    /// Returns the memory of unfinished messages and transactions, pending actions, unwritten replies, and
+    /// the body that is being written.
     pub fn buffered_bytes(&self) -> usize {
         self.incoming_bytes() + self.outbox.reply_bytes() + self.outbox.body_bytes()
     }
 
     /// Returns the part of [`buffered_bytes`](Self::buffered_bytes) that the client has sent.
     pub fn incoming_bytes(&self) -> usize {
-        self.assembly.bytes() + self.pending_weight
+        self.assembly.bytes() + self.transactions.bytes() + self.pending_weight
     }
 
     /// Notes that bytes have arrived, even if they do not complete a frame.
@@ -180,6 +186,7 @@ impl Connection {
             Event::Reply { reply: Reply::Method(Method::ConnectionCloseOk(_)), .. } => self.confirm_close(),
             Event::Reply { channel, reply } => {
                 self.is_announced = true;
+                self.transactions.on_reply(channel, &reply);
                 self.outbox.push(channel, reply);
             }
         }
@@ -281,7 +288,11 @@ impl Connection {
         if let Some(Action::Method { channel: 0, method: Method::ConnectionClose(_) }) = action {
             self.phase = Phase::Ending { owes_close_ok: true };
         }
-        action.into_iter().for_each(|action| self.submit(action));
+        if let Some(action) = action
+            && let Some(action) = self.transactions.gather(action)?
+        {
+            self.submit(action);
+        }
         Ok(())
     }
 

@@ -14,15 +14,21 @@ extern crate alloc;
 
 mod arguments;
 mod command;
+mod deaths;
+mod delay;
+mod drops;
 mod kind;
 pub mod limits;
 mod matching;
 mod output;
+mod rules;
 mod state;
+mod stored;
 
-pub use command::{Action, Command, Entry, Message, short};
+pub use command::{Action, Command, Entry, Message, Operation, Settlement, short};
+pub use drops::DropReason;
 pub use kind::{Report, VirtualHostKind};
 pub use output::{Delivery, MessageId, Output, Reply, Request};
 pub use state::inspection::{BindingSummary, Census, QueueSummary};
 pub use state::transfer::{Export, ImportOutcome, ImportStep, SavedRecord};
-pub use state::{Usage, VirtualHost};
+pub use state::{REPLY_TO, Usage, VirtualHost};

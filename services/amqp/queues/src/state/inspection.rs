@@ -7,8 +7,8 @@ use quorate_amqp_wire::{ShortString, Table};
 use quorate_kv::Storage;
 use quorate_protocol::{NodeId, layout};
 
-use super::VirtualHost;
 use super::records::QueueId;
+use super::{REPLY_TO, VirtualHost};
 use crate::command::Message;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,8 @@ impl<S: Storage> VirtualHost<S> {
         }
     }
 
-    /// Returns the queues from this name on, in order. The call visits all unacknowledged deliveries.
+    /// Returns the queues from this name on, in order, without those of direct replies. The call
+    /// visits all unacknowledged deliveries.
     pub fn queues(&self, from: &str) -> impl Iterator<Item = QueueSummary> {
         let mut unacknowledged = BTreeMap::<QueueId, u64>::new();
         for channel in self.content.clients.channels.values() {
@@ -61,7 +62,8 @@ impl<S: Storage> VirtualHost<S> {
                 *unacknowledged.entry(reference.queue).or_default() += 1;
             }
         }
-        self.content.topology.queues_from(from).map(move |id| {
+        let is_visible = |id: &QueueId| !self.content.topology.queues[*id].name.starts_with(REPLY_TO);
+        self.content.topology.queues_from(from).filter(is_visible).map(move |id| {
             let queue = &self.content.topology.queues[id];
             QueueSummary {
                 name: queue.name.clone(),
@@ -92,7 +94,7 @@ impl<S: Storage> VirtualHost<S> {
         let topology = &self.content.topology;
         let lists = topology.queue_named(queue).map(|id| topology.queues[id].ready);
         let references = lists.into_iter().flat_map(|list| self.content.lists.iter(list));
-        references.filter_map(|reference| Some((self.message(reference.message)?, reference.is_redelivered)))
+        references.filter_map(|reference| Some((self.message(reference.message)?, reference.returns != 0)))
     }
 
     /// Returns the member whose connection has this exclusive queue.

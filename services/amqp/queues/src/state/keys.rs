@@ -20,6 +20,14 @@ pub const PAGE: u8 = 10;
 /// By id and by size. With the size in the key, a restore need not read the value.
 pub const MESSAGE: u8 = 11;
 pub const DEFERRED: u8 = 12;
+/// By connection.
+pub const BACKLOG_TURN: u8 = 13;
+/// By the last id that it covers.
+pub const ARRIVAL: u8 = 14;
+pub const TIMER: u8 = 15;
+pub const LETTER: u8 = 16;
+/// By queue.
+pub const LETTER_TURN: u8 = 17;
 /// The highest key.
 pub const IMPORT: u8 = 255;
 
@@ -37,3 +45,5 @@ pub fn parse(key: &[u8]) -> Option<(u8, Vec<u64>)> {
     let (numbers, []) = rest.as_chunks() else { return None };
     Some((*kind, numbers.iter().copied().map(u64::from_be_bytes).collect()))
 }
+/// By exchange.
+pub const ABANDONED: u8 = 18;

@@ -13,7 +13,8 @@ use quorate_protocol::layout;
 
 use super::keys;
 use super::records::{BindingId, ConnectionId, ExchangeId, ListId, MultiMap, QueueId, Records, Writes};
-use crate::matching;
+use crate::rules::QueueRules;
+use crate::{delay, matching};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExchangeType {
@@ -33,6 +34,8 @@ pub struct Exchange {
     pub is_durable: bool,
     pub is_auto_delete: bool,
     pub is_internal: bool,
+    /// The type is `x-delayed-message`, and `kind` is its argument `x-delayed-type`.
+    pub is_delaying: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -42,6 +45,7 @@ pub struct Queue {
     pub owner: Option<ConnectionId>,
     pub ready: ListId,
     pub arguments: Table,
+    pub rules: QueueRules,
     pub is_durable: bool,
     pub is_auto_delete: bool,
 }
@@ -61,11 +65,22 @@ pub struct Binding {
     pub arguments: Table,
 }
 
-layout!(enum ExchangeType "virtual host: exchange type" { 0 => Direct, 1 => Fanout, 2 => Topic, 3 => Headers });
-layout!(struct Exchange { name, kind, alternate, arguments; flags is_durable, is_auto_delete, is_internal });
-layout!(struct Queue { name, owner, ready, arguments; flags is_durable, is_auto_delete });
+layout!(enum ExchangeType "virtual host: exchange type" {
+    0 => Direct, 1 => Fanout, 2 => Topic, 3 => Headers,
+});
+layout!(struct Exchange {
+    name, kind, alternate, arguments; flags is_durable, is_auto_delete, is_internal, is_delaying
+});
+layout!(struct Queue { name, owner, ready, arguments, rules; flags is_durable, is_auto_delete });
 layout!(enum Destination "virtual host: destination" { 0 => Queue(queue), 1 => Exchange(exchange) });
 layout!(struct Binding { source, destination, routing_key, arguments });
+
+impl Exchange {
+    /// Returns the type as it was declared.
+    pub fn type_name(&self) -> &'static str {
+        if self.is_delaying { delay::EXCHANGE_TYPE } else { self.kind.name() }
+    }
+}
 
 impl ExchangeType {
     pub fn from_name(name: &str) -> Option<ExchangeType> {
@@ -97,6 +112,8 @@ pub struct Topology {
     pub exchanges: Records<ExchangeId, Exchange>,
     pub queues: Records<QueueId, Queue>,
     bindings: Records<BindingId, Binding>,
+    /// The deleted exchanges whose delayed messages await cleanup. The values have no meaning.
+    pub abandoned: Records<ExchangeId, bool>,
     exchanges_by_name: BTreeMap<ShortString, ExchangeId>,
     queues_by_name: BTreeMap<ShortString, QueueId>,
     queues_by_owner: MultiMap<ConnectionId, QueueId>,
@@ -104,6 +121,7 @@ pub struct Topology {
     routes: BTreeMap<ExchangeId, BTreeMap<String, Targets>>,
     bindings_by_destination: MultiMap<Destination, BindingId>,
     argument_bytes: usize,
+    header_binding_bytes: usize,
 }
 
 impl Topology {
@@ -147,6 +165,16 @@ impl Topology {
         self.argument_bytes
     }
 
+    pub fn header_binding_bytes(&self) -> usize {
+        self.header_binding_bytes
+    }
+
+    /// Returns how much of a binding's arguments routing compares with the headers of messages.
+    pub fn compared_bytes(&self, binding: &Binding) -> usize {
+        let has_conditions = self.exchanges[binding.source].kind == ExchangeType::Headers;
+        if has_conditions { binding.arguments.as_bytes().len() } else { 0 }
+    }
+
     pub fn has(&self, destination: Destination) -> bool {
         match destination {
             Destination::Queue(id) => self.queues.get(id).is_some(),
@@ -176,6 +204,7 @@ impl Topology {
 
     pub fn add_binding(&mut self, id: BindingId, binding: Binding) {
         self.argument_bytes += binding.arguments.as_bytes().len();
+        self.header_binding_bytes += self.compared_bytes(&binding);
         let key = self.route_key(&binding);
         let targets = self.routes.entry(binding.source).or_default().entry(key).or_default();
         targets.insert((binding.destination, binding.arguments.clone()), id);
@@ -221,6 +250,9 @@ impl Topology {
             let exchange = self.exchanges.remove(id);
             self.argument_bytes -= exchange.arguments.as_bytes().len();
             self.exchanges_by_name.remove(&exchange.name);
+            if exchange.is_delaying {
+                self.abandoned.insert(id, true);
+            }
         }
     }
 
@@ -231,6 +263,7 @@ impl Topology {
             let binding = self.bindings.remove(id);
             let key = self.route_key(&binding);
             self.argument_bytes -= binding.arguments.as_bytes().len();
+            self.header_binding_bytes -= self.compared_bytes(&binding);
             self.bindings_by_destination.remove(binding.destination, id);
             let routes = self.routes.get_mut(&binding.source).expect("a binding is indexed");
             let targets = routes.get_mut(&key).expect("a binding is indexed");
@@ -257,11 +290,13 @@ impl Topology {
         self.exchanges.mark_stored();
         self.queues.mark_stored();
         self.bindings.mark_stored();
+        self.abandoned.mark_stored();
     }
 
     pub fn flush(&mut self, writes: &mut Writes) {
         self.exchanges.flush(keys::EXCHANGE, writes);
         self.queues.flush(keys::QUEUE, writes);
         self.bindings.flush(keys::BINDING, writes);
+        self.abandoned.flush(keys::ABANDONED, writes);
     }
 }
