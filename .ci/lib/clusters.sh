@@ -7,7 +7,7 @@ free_port() {
     for tries in $(seq 100); do
         base=$((22000 + RANDOM % 6000))
         for at in $(seq 0 $(($1 - 1))); do
-            for offset in 0 1 5 7 8 4000; do
+            for offset in 0 1 5 6 7 8 4000; do
                 port=$((base + at * 10 + offset))
                 ! (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null || continue 3
             done

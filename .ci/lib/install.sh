@@ -81,7 +81,7 @@ with_wasm_compiler() {
 
 # What the tests outside the long tier need.
 install_test_programs() {
-    .ci/debian curl etcd-server etcd-client faketime iproute2 kcat openssl procps xz-utils zstd
+    .ci/debian amqp-tools curl etcd-server etcd-client faketime iproute2 kcat openssl procps xz-utils zstd
     install_etcd
     install_s3_clients
     install_cache_servers

@@ -35,6 +35,8 @@ lint_javascript() {
     npm run --silent --prefix web lint
     proof/clients/redis/clients.py --install --only bullmq
     web/node_modules/.bin/tsc --project proof/clients/redis/programs
+    proof/clients/amqp/install.sh node
+    web/node_modules/.bin/tsc --project proof/clients/amqp/programs
 }
 
 # Every script with a shell in its first line. The libraries in .ci/lib are checked as parts of these.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Writes through the first member of a running `quorate dev` and reads back through the last, with one real client for
-# each protocol. Needs etcdctl, rclone, kcat and redis-cli on PATH.
+# each protocol. Needs etcdctl, rclone, kcat, redis-cli and amqp-tools on PATH.
 #
 #   proof/clients/first-steps.sh FILE    # FILE has what `quorate dev` has printed
 set -euo pipefail
@@ -61,3 +61,10 @@ expect kcat client kcat -b "$reader" -C -t "$name" -e -q
 members "$(field '^Redis: \K.*')"
 client redis-cli -e -u "$writer" set "$name" "$value" >/dev/null
 expect redis-cli client redis-cli -e -u "$reader" get "$name"
+
+# In `quorate dev`, only the first member listens for AMQP.
+writer=$(field '^AMQP: \K\S+')
+reader=$writer
+client amqp-declare-queue -u "$writer" -q "$name" >/dev/null
+client amqp-publish -u "$writer" -r "$name" -b "$value"
+expect amqp-tools client amqp-get -u "$reader" -q "$name"

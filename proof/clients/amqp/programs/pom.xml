@@ -1,0 +1,29 @@
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>quorate</groupId>
+  <artifactId>amqp-programs</artifactId>
+  <version>0</version>
+  <!-- Each profile fills the folder of its name in target/clients/amqp. -->
+  <profiles>
+    <profile>
+      <id>spring</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.amqp</groupId>
+          <artifactId>spring-rabbit</artifactId>
+          <version>4.2.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>perf-test</id>
+      <dependencies>
+        <dependency>
+          <groupId>com.rabbitmq</groupId>
+          <artifactId>perf-test</artifactId>
+          <version>2.22.1</version>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
+</project>
