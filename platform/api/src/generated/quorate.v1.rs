@@ -846,6 +846,23 @@ pub struct QueuePublishRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueuePublishResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueMoveRequest {
+    #[prost(string, tag = "1")]
+    pub virtual_host: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub to: ::prost::alloc::string::String,
+    /// The most messages to move. One call moves at most 1,000, and fewer if they are large.
+    #[prost(uint32, tag = "4")]
+    pub count: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueMoveResponse {
+    #[prost(uint64, tag = "1")]
+    pub messages: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueuePurgeRequest {
     #[prost(string, tag = "1")]
     pub virtual_host: ::prost::alloc::string::String,
@@ -3501,6 +3518,7 @@ pub mod queues_server {
     rpc!(Unary, "/quorate.v1.Queues/QueueList", QueueListRequest => QueueListResponse);
     rpc!(Unary, "/quorate.v1.Queues/QueueGet", QueueGetRequest => QueueGetResponse);
     rpc!(Unary, "/quorate.v1.Queues/QueuePublish", QueuePublishRequest => QueuePublishResponse);
+    rpc!(Unary, "/quorate.v1.Queues/QueueMove", QueueMoveRequest => QueueMoveResponse);
     rpc!(Unary, "/quorate.v1.Queues/QueuePurge", QueuePurgeRequest => QueuePurgeResponse);
     rpc!(Unary, "/quorate.v1.Queues/QueueDelete", QueueDeleteRequest => QueueDeleteResponse);
 
@@ -3525,6 +3543,8 @@ pub mod queues_server {
         async fn queue_get(&self, request: Request<QueueGetRequest>) -> RpcResult<QueueGetResponse>;
         /// Publishes one message, and answers when it is committed. Fails if no queue takes it.
         async fn queue_publish(&self, request: Request<QueuePublishRequest>) -> RpcResult<QueuePublishResponse>;
+        /// Moves the first ready messages to the end of another queue, atomically. Repeat it until none is moved.
+        async fn queue_move(&self, request: Request<QueueMoveRequest>) -> RpcResult<QueueMoveResponse>;
         /// Discards the ready messages.
         async fn queue_purge(&self, request: Request<QueuePurgeRequest>) -> RpcResult<QueuePurgeResponse>;
         async fn queue_delete(&self, request: Request<QueueDeleteRequest>) -> RpcResult<QueueDeleteResponse>;
@@ -3541,6 +3561,7 @@ pub mod queues_server {
             "QueueList" => call.unary(|request| async move { service.queue_list(request).await }),
             "QueueGet" => call.unary(|request| async move { service.queue_get(request).await }),
             "QueuePublish" => call.unary(|request| async move { service.queue_publish(request).await }),
+            "QueueMove" => call.unary(|request| async move { service.queue_move(request).await }),
             "QueuePurge" => call.unary(|request| async move { service.queue_purge(request).await }),
             "QueueDelete" => call.unary(|request| async move { service.queue_delete(request).await }),
             _ => call.unknown(),
