@@ -4,6 +4,7 @@ mod caches;
 mod files;
 mod hosts;
 mod operator;
+mod queues;
 mod topics;
 
 use std::io::{Read, Write};
@@ -39,6 +40,8 @@ pub struct Setup {
     pub s3_scheme: Option<&'static str>,
     /// The scheme of the Kafka ports; `None` if the members have none.
     pub kafka_scheme: Option<&'static str>,
+    /// The scheme of the AMQP ports; `None` if the members have none.
+    pub amqp_scheme: Option<&'static str>,
     /// If true, each member adds its own offset to the port of a cache or keyspace, so that members on one
     /// host do not conflict.
     pub shifts_ports: bool,
@@ -62,6 +65,7 @@ impl Setup {
             peer_scheme: "http",
             s3_scheme: None,
             kafka_scheme: None,
+            amqp_scheme: None,
             shifts_ports: false,
             level: None,
         }
@@ -215,6 +219,7 @@ impl Cluster {
         ];
         words.extend(self.setup.s3_scheme.map(|_| format!("--listen-s3-urls={}", self.s3_url(at))));
         words.extend(self.setup.kafka_scheme.map(|_| self.kafka_flag(at)));
+        words.extend(self.setup.amqp_scheme.map(|_| self.amqp_flag(at)));
         words.extend(self.setup.shifts_ports.then(|| format!("--first-client-port={}", self.port)));
         words.extend(self.setup.flags.iter().cloned());
         words

@@ -8,8 +8,8 @@
 //! | [`etcd`] | a genuine etcd, if this machine has one |
 //! | [`raw`] | gRPC calls for requests that a client library cannot express |
 //! | [`s3`] | an S3 client that reports whether a failed request may have taken effect |
-//! | [`kafka`], [`redis`] | small clients of these protocols |
-//! | [`dial`] | the connections of these three clients |
+//! | [`kafka`], [`redis`], [`amqp`] | small clients of these protocols |
+//! | [`dial`] | the connections of these four clients |
 //! | [`records`] | test data, generated from this machine's files |
 //! | [`load`] | concurrent writers that retry and record their answers |
 //! | [`follow`] | a watch that resumes whenever its connection is lost, and records its events |
@@ -30,6 +30,7 @@
 //! ends them even when a test panics. Every wait has a timeout. All traffic stays on this machine.
 #![forbid(unsafe_code)]
 
+pub mod amqp;
 pub mod chaos;
 pub mod cluster;
 pub mod dial;

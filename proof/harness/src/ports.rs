@@ -24,7 +24,8 @@ const FIXED_BLOCKS: [u32; 3] = [75, 115, 155];
 const MAX_RESERVATIONS: usize = 64;
 
 /// Finds free ports for `pairs` members, and returns the first port, `p`. Member `i` gets five consecutive
-/// ports, starting at `p + 10 * i`: for clients, for peers, for a proxy, for S3, and for Kafka.
+/// ports, starting at `p + 10 * i`: for clients, for peers, for a proxy, for S3, and for Kafka. Its port for
+/// AMQP is 6 above the first.
 ///
 /// The ports are below the ephemeral range.
 pub fn free_pairs(pairs: u16) -> u16 {
@@ -40,7 +41,7 @@ pub fn free_pairs(pairs: u16) -> u16 {
         }
         // Reserve first: a probe of another test's port could make its member fail to bind.
         let Some(reservation) = reserve(base) else { continue };
-        if (0..pairs).all(|at| (0..5).all(|offset| is_free(base + at * 10 + offset))) {
+        if (0..pairs).all(|at| [0, 1, 2, 3, 4, 6].iter().all(|offset| is_free(base + at * 10 + offset))) {
             keep(reservation);
             return base;
         }
