@@ -1,10 +1,12 @@
-//! A client of all four protocols that knows only what `quorate app` has printed.
+//! A client of all five protocols that knows only what `quorate app` has printed.
 //!
-//! An *entry* is a name that is stored as a key, an object, a record, or a member of a set in the cache.
+//! An *entry* is a name that is stored as a key, an object, a record, a member of a set in the cache, or a
+//! message in a queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use quorate_harness::amqp::{self, Amqp, Login};
 use quorate_harness::redis::{self, Redis};
 use quorate_harness::{kafka, s3};
 use quorate_kafka::Code;
@@ -22,13 +24,17 @@ pub enum Kind {
     Bucket,
     Topic,
     Cache,
+    VirtualHost,
 }
 
-pub const KINDS: [Kind; 4] = [Kind::Keyspace, Kind::Bucket, Kind::Topic, Kind::Cache];
+pub const KINDS: [Kind; 5] = [Kind::Keyspace, Kind::Bucket, Kind::Topic, Kind::Cache, Kind::VirtualHost];
+
+/// The queue with the entries of a virtual host.
+pub const QUEUE: &str = "entries";
 
 impl Kind {
     pub fn noun(self) -> String {
-        describe(self).to_lowercase()
+        if self == Kind::VirtualHost { "vhost".into() } else { describe(self).to_lowercase() }
     }
 
     /// Returns a part of the error for a request that lacks a right.
@@ -38,6 +44,7 @@ impl Kind {
             Kind::Bucket => "AccessDenied".into(),
             Kind::Topic => describe(Code::TOPIC_AUTHORIZATION_FAILED),
             Kind::Cache => "NOPERM".into(),
+            Kind::VirtualHost => "ACCESS_REFUSED".into(),
         }
     }
 }
@@ -49,7 +56,7 @@ pub struct App {
     pub secret: String,
     pub host: IpAddr,
     /// In the order of [`KINDS`].
-    pub ports: [u16; 4],
+    pub ports: [u16; 5],
     pub ca_file: Option<String>,
 }
 
@@ -76,12 +83,20 @@ impl App {
         let secret = get("ETCDCTL_PASSWORD");
         assert_eq!(["AWS_ACCESS_KEY_ID", "KAFKA_SASL_USERNAME"].map(get), [&*login; 2]);
         assert_eq!(["AWS_SECRET_ACCESS_KEY", "KAFKA_SASL_PASSWORD"].map(get), [&*secret; 2]);
-        assert!(get("REDIS_URL").contains(&format!("://{login}:{secret}@")), "{file}");
-        let urls = ["ETCDCTL_ENDPOINTS", "AWS_ENDPOINT_URL", "KAFKA_BOOTSTRAP_SERVERS", "REDIS_URL"].map(get);
-        let addresses: [SocketAddr; 4] =
+        for url in ["REDIS_URL", "AMQP_URL"].map(get) {
+            assert!(url.contains(&format!("://{login}:{secret}@")), "{file}");
+        }
+        let name = get("S3_BUCKET");
+        let mut urls =
+            ["ETCDCTL_ENDPOINTS", "AWS_ENDPOINT_URL", "KAFKA_BOOTSTRAP_SERVERS", "REDIS_URL", "AMQP_URL"]
+                .map(get);
+        let amqp_url = &mut urls[Kind::VirtualHost as usize];
+        *amqp_url = amqp_url.strip_suffix(&format!("/{name}")).expect(file).into();
+        assert_eq!(amqp_url.starts_with("amqps://"), variables.contains_key("AMQP_CACERT"), "{file}");
+        let addresses: [SocketAddr; 5] =
             urls.map(|url| url.rsplit([',', '/', '@']).next().and_then(|it| it.parse().ok()).expect(&url));
         App {
-            name: get("S3_BUCKET"),
+            name,
             login,
             secret,
             host: addresses[Kind::Bucket as usize].ip(),
@@ -140,6 +155,11 @@ impl App {
         command(&mut cache, &format!("AUTH {} {}", self.login, self.secret)).map(|_| cache)
     }
 
+    pub fn amqp(&self) -> Result<Amqp> {
+        let login = Login::Plain { user: &self.login, password: &self.secret };
+        Amqp::dial(&self.port(Kind::VirtualHost).dialer(), login, &self.name).map_err(describe)
+    }
+
     /// Returns the id of the new topic.
     pub fn create_topic(&self, name: &str, partitions: i32) -> Result<u128> {
         let answer = self.kafka()?.call(7, &kafka::creation(name, partitions, &[])).map_err(describe)?;
@@ -163,6 +183,7 @@ impl App {
             Kind::Bucket => Session::Bucket(self.s3(), self.name.clone()),
             Kind::Topic => Session::Topic(self.kafka()?, self.topic()),
             Kind::Cache => Session::Cache(self.redis()?),
+            Kind::VirtualHost => Session::VirtualHost(self.amqp()?),
         })
     }
 
@@ -197,6 +218,7 @@ pub enum Session {
     Bucket(s3::Client, String),
     Topic(kafka::Connection, String),
     Cache(Redis),
+    VirtualHost(Amqp),
 }
 
 impl Session {
@@ -209,6 +231,9 @@ impl Session {
                 checked(connection.call(12, &request).map_err(describe)?.topics[0].partitions[0].error)
             }
             Session::Cache(cache) => command(cache, &format!("SADD entries {entry}")).map(drop),
+            Session::VirtualHost(amqp) => {
+                amqp.declare(QUEUE).and_then(|()| amqp.put(QUEUE, entry)).map_err(describe)
+            }
         }
     }
 
@@ -227,7 +252,17 @@ impl Session {
                 Frame::Array(members) => Ok(members.iter().map(redis::text).collect()),
                 other => panic!("{other:?}"),
             },
+            Session::VirtualHost(amqp) => browse(amqp).map_err(describe),
         }
+    }
+}
+
+/// Returns the messages of the queue, and leaves them in it. The first writer declares the queue.
+fn browse(amqp: &mut Amqp) -> amqp::Result<BTreeSet<String>> {
+    match amqp.get_all(QUEUE) {
+        Ok(messages) => amqp.requeue_all().map(|()| messages.iter().map(amqp::Delivery::text).collect()),
+        Err(amqp::Failure::ChannelClosed { code: 404, .. }) => amqp.open_channel().map(|()| BTreeSet::new()),
+        Err(failure) => Err(failure),
     }
 }
 

@@ -1,11 +1,13 @@
 //! Tests grants, the rotation of secrets, and the rights that a transaction over keys and records needs.
 
+use quorate_amqp_wire::method::QueuePurge;
+use quorate_harness::amqp::short;
 use serde_json::{Value, json};
 
-use super::application::{App, KINDS, Kind, command};
+use super::application::{App, KINDS, Kind, QUEUE, command};
 use super::calls::{Grpc, Responses, encode, method};
 use super::machine::{CLIENT_PORT, Machine, cluster};
-use super::{Result, assert_fails, describe};
+use super::{Result, assert_fails, describe, retry};
 
 const WATCHED: &str = "watched";
 
@@ -79,6 +81,11 @@ fn administer(app: &App, kind: Kind) -> Result<()> {
         }
         Kind::Topic => app.delete_topic(),
         Kind::Cache => command(&mut app.redis()?, "FLUSHALL").map(drop),
+        Kind::VirtualHost => app
+            .amqp()?
+            .call(QueuePurge { queue: short(QUEUE), ..Default::default() })
+            .map(drop)
+            .map_err(describe),
     }
 }
 
@@ -99,6 +106,17 @@ fn streams_end_with_their_grant(machine: &Machine, shop: &App, guest: &App) {
     assert!(is_delivered());
     machine.ok("app revoke billing cache/shop");
     assert!(!is_delivered());
+
+    machine.ok("app grant billing read vhost/shop");
+    let mut publisher = shop.amqp().expect("a login");
+    publisher.declare("news").expect("a queue");
+    let mut consumer = guest.amqp().expect("a login");
+    consumer.consume("news", 0).expect("a consumer");
+    publisher.put("news", "granted").expect("confirmed");
+    assert_eq!(consumer.delivery().expect("a delivery").text(), "granted");
+    machine.ok("app revoke billing vhost/shop");
+    assert_fails(consumer.delivery().map_err(describe), "no longer valid");
+    retry(|| publisher.get("news").map_err(describe)?.ok_or("the delivery does not return".into()));
 }
 
 #[test]

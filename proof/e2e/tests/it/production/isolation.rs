@@ -1,6 +1,8 @@
-//! Sends transactions and the requests of Kafka, S3 and Redis for an application's data: without credentials,
-//! as another application, and then as the owner, which shows that only the right was missing.
+//! Sends transactions and the requests of Kafka, S3, Redis and AMQP for an application's data: without
+//! credentials, as another application, and then as the owner, which shows that only the right was
+//! missing.
 
+mod amqp;
 mod kafka;
 
 use quorate_harness::kafka::Connection;
@@ -80,6 +82,7 @@ fn no_protocol_reaches_the_data_of_another_application() {
     check_kafka_names(&owner, &other);
     kafka::check(&machine, &owner, &other);
     check_redis(&owner, &other);
+    amqp::check(&machine, &owner, &other);
     check_s3_sources(&owner, &other);
     check_s3_forms(&owner, &other);
     check_transactions(&machine, &owner, &other);

@@ -66,14 +66,16 @@ mod long {
         }
         cluster.stop(0);
         cluster.set_binary(0, program().as_ref());
-        cluster.restart(0);
+        cluster.launch_with(0, &[&cluster.amqp_flag(0)]);
+        cluster.await_ready(0);
         let shop = App::parse(&as_root(&cluster, "app create shop --adopt"));
         assert_eq!(shop.ports, clients[0].ports);
         shop.write_all("new");
         for (client, kind) in clients.iter().zip(KINDS) {
             assert_eq!(client.write(kind, "old"), Ok(()));
         }
-        shop.assert_has(&KINDS, &["before", "new", "old"]);
+        shop.assert_has(&KINDS[..clients.len()], &["before", "new", "old"]);
+        shop.assert_has(&KINDS[clients.len()..], &["new"]);
         assert_fails(shop.create_topic("foreign", 1), &Kind::Topic.denial());
         assert_eq!(as_root(&cluster, "trash retention"), "off\n");
         let status = cluster.run(&[0], &["status", "--user=root:secret"]);
@@ -84,10 +86,15 @@ mod long {
         cluster.retry(&[0], &Vec::from_iter(line.split(' ').chain(["--user=root:secret"])), TIMEOUT)
     }
 
-    /// Creates a resource of each kind, and returns a client of each, with the credentials of release 0.4.
+    /// Creates a resource of each kind that release 0.4 has, and returns a client of each.
     fn provision(cluster: &Cluster) -> [App; 4] {
-        let ports =
-            [cluster.client_port(0) + 2, cluster.s3_port(0), cluster.kafka_port(0), cluster.cache_port(0)];
+        let ports = [
+            cluster.client_port(0) + 2,
+            cluster.s3_port(0),
+            cluster.kafka_port(0),
+            cluster.cache_port(0),
+            cluster.amqp_port(0),
+        ];
         cluster.create_s3_key(0);
         for line in [
             &*format!("keyspace create shop --port {}", ports[0]),

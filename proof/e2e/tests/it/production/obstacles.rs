@@ -45,7 +45,7 @@ mod long {
         assert!(output.status.success() && describe(&output).contains("app env shop"), "{output:?}");
         let moved = App::parse(&machine.ok("app env shop"));
         let is_moved = |kind: Kind| moved.ports[kind as usize] != shop.ports[kind as usize];
-        assert_eq!(KINDS.map(is_moved), [true, false, false, true]);
+        assert_eq!(KINDS.map(is_moved), [true, false, false, true, false]);
         assert_fails(machine.run(&from_backup), "the application shop exists");
         shop.visiting(&moved).assert_has(&KINDS, &["old"]);
         machine.ok("app delete shop");

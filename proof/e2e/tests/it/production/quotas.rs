@@ -59,7 +59,7 @@ mod long {
         machine.ok("app set shop --bytes 2MB");
         shop.s3().put("shop", "large", &vec![7; 3 << 20]).expect("written");
         machine.await_event("quota exceeded", "shop");
-        for kind in [Kind::Keyspace, Kind::Bucket, Kind::Topic] {
+        for kind in [Kind::Keyspace, Kind::Bucket, Kind::Topic, Kind::VirtualHost] {
             await_failure(|| shop.write(kind, "first"));
             assert!(shop.read(kind).expect("a read").contains("first"));
         }
@@ -100,7 +100,7 @@ mod long {
             match kind {
                 Kind::Keyspace => assert_fails(limited, "too many requests"),
                 Kind::Bucket => assert_fails(limited, "SlowDown"),
-                Kind::Topic | Kind::Cache => {
+                Kind::Topic | Kind::Cache | Kind::VirtualHost => {
                     let limited = limited.expect("only a delay");
                     assert!(limited > Duration::from_secs(5).max(free), "{kind:?}: {limited:?}, {free:?}");
                 }

@@ -10,7 +10,7 @@ use quorate_api::schema::{self, Method, Schema};
 use quorate_server::REGISTRY;
 use serde_json::{Value, json};
 
-use super::application::{App, KINDS, Kind};
+use super::application::{App, KINDS, Kind, QUEUE};
 use super::browser::WebSocket;
 use super::calls::{Grpc, Port, encode, method};
 use super::machine::{CLIENT_PORT, cluster};
@@ -19,13 +19,14 @@ use super::{assert_fails, describe, retry};
 /// `Watch` of gRPC's health service is public, too.
 const PUBLIC: &str = "Authenticate AuthStatus AuthorityGet Join Check ServerReflectionInfo";
 /// What any application may call on the cluster's port. The lists are filtered.
-const FOR_APPLICATIONS: &str = "MemberList Status Alarm TopicList ConsumerGroupList";
+const FOR_APPLICATIONS: &str = "MemberList Status Alarm TopicList ConsumerGroupList VirtualHostList";
 /// What the owner may call in its keyspace, and on the cluster's port. In this order, no call blocks.
 const FOR_KEYS: &str = "Range RangeStream Put Txn Watch Compact LeaseGrant LeaseKeepAlive LeaseTimeToLive \
     LeaseLeases Lock Campaign Leader Observe Proclaim Resign Unlock DeleteRange LeaseRevoke \
     TransactionCommit";
 const FOR_TOPICS: &str = "TopicCreate TopicGet TopicSet TopicRead TopicWrite TopicTrim ConsumerGroupReset \
     ConsumerGroupDelete TransactionCommit TopicDelete";
+const FOR_QUEUES: &str = "QueueList QueueGet QueuePublish QueueMove QueuePurge QueueDelete";
 /// What is also called over a WebSocket: the streams of keys, and a sample of the other methods.
 const OVER_WEBSOCKETS: &str = "Watch LeaseKeepAlive Observe Range Put TransactionCommit ApplicationList";
 const PUBLIC_PAGES: &str = "/health /health/cluster /livez /readyz /readyz?verbose /version /console/";
@@ -40,7 +41,9 @@ fn request(method: &Method) -> Value {
     let fields = Schema::get().message(method.input).fields.iter().filter_map(|field| {
         let value = match (&*field.name, field.kind) {
             ("name" | "topic", _) if method.service.ends_with("Streams") => json!("shop.orders"),
-            ("name" | "bucket" | "role" | "user", schema::Kind::String) => json!(OWNER),
+            ("name" | "routing_key", _) if method.name.starts_with("Queue") => json!(QUEUE),
+            ("messages", _) if method.name == "QueueGet" => json!(1),
+            ("name" | "bucket" | "role" | "user" | "virtual_host", schema::Kind::String) => json!(OWNER),
             ("key", schema::Kind::String) => json!(ENTRY),
             ("key" | "name", schema::Kind::Bytes) => json!(key),
             ("ID" | "lease", _) => json!(LEASE),
@@ -141,9 +144,11 @@ fn only_listed_routes_are_open_to_strangers_and_other_applications() {
 }
 
 fn the_same_requests_serve_the_owner(common: &Port, shop: &App) {
-    for (port, listing, names) in
-        [(&shop.port(Kind::Keyspace), "Range", FOR_KEYS), (common, "TopicList", FOR_TOPICS)]
-    {
+    for (port, listing, names) in [
+        (&shop.port(Kind::Keyspace), "Range", FOR_KEYS),
+        (common, "TopicList", FOR_TOPICS),
+        (common, "VirtualHostList", FOR_QUEUES),
+    ] {
         let owner = port.grpc().and_then(|it| it.log_in(&shop.login, &shop.secret)).expect("a login");
         assert!(answers(port, &owner, method(listing)).iter().all(|answer| is_leak(answer)), "{listing}");
         for name in names.split(' ') {

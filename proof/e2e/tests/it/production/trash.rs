@@ -1,4 +1,4 @@
-//! Deletes keyspaces, topics, caches and applications, and restores them.
+//! Deletes keyspaces, topics, caches, virtual hosts and applications, and restores them.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc;
@@ -11,7 +11,7 @@ use super::application::{App, KINDS, Kind};
 use super::machine::{Machine, cluster, restart};
 use super::{assert_fails, await_failure, items, retry};
 
-const DELETABLE: [Kind; 3] = [Kind::Keyspace, Kind::Topic, Kind::Cache];
+const DELETABLE: [Kind; 4] = [Kind::Keyspace, Kind::Topic, Kind::Cache, Kind::VirtualHost];
 
 fn deletion(resource: &str) -> String {
     resource.replace('/', " delete ")
@@ -33,6 +33,7 @@ fn a_name_or_port_that_is_in_use_again_needs_a_flag() {
     shop.write_all("old");
     machine.ok("keyspace delete shop");
     machine.ok("cache delete shop");
+    machine.ok("vhost delete shop");
     shop.delete_topic().expect("deleted");
     let mut moved = machine.create_app("shop");
     moved.assert_has(&DELETABLE, &[]);
@@ -75,7 +76,7 @@ fn an_application_inherits_nothing_from_a_deleted_one_and_object_lock_keeps_it()
     let id = machine.json("trash list")["items"][0]["id"].clone();
     let new = machine.create_app("shop");
     new.assert_has(&KINDS, &[]);
-    assert_eq!(KINDS.map(|kind| old.visiting(&new).read(kind).is_ok()), [false; 4]);
+    assert_eq!(KINDS.map(|kind| old.visiting(&new).read(kind).is_ok()), [false; 5]);
     assert_fails(machine.run("trash restore app/shop"), "another application");
     machine.ok("app delete shop");
     machine.ok(&format!("trash restore app/shop --id {id}"));
@@ -128,10 +129,15 @@ fn check_restores(machines: &mut [Machine], shop: &App, resource: &str, kinds: &
             restart(machines);
             retry(|| machines[2].run("trash list"));
         }
-        for &kind in kinds {
-            await_failure(|| shop.read(kind));
+        if kinds == [Kind::VirtualHost] {
+            // The application's next client creates an empty virtual host.
+            shop.assert_has(kinds, &[]);
+            machines[2].ok(&format!("trash restore {resource} --replace"));
+            machines[2].ok(&format!("trash empty {resource}"));
+        } else {
+            kinds.iter().for_each(|&kind| _ = await_failure(|| shop.read(kind)));
+            machines[2].ok(&format!("trash restore {resource}"));
         }
-        machines[2].ok(&format!("trash restore {resource}"));
         for (kind, entries) in written {
             let lost = &BTreeSet::from_iter(entries) - &retry(|| shop.read(kind));
             assert!(lost.is_empty(), "{resource}, {kind:?}: {lost:?}");
@@ -163,6 +169,7 @@ mod long {
     fn items_expire_after_the_retention_with_which_they_were_deleted() {
         let [machine] = cluster("");
         let [shop, billing] = ["shop", "billing"].map(|name| machine.create_app(name));
+        shop.write_all("old");
         billing.write_all("old");
         machine.ok("keyspace create kept");
         machine.ok("keyspace delete kept");
