@@ -54,6 +54,7 @@ mod placement;
 mod ports;
 mod production;
 mod protocols;
+mod queues;
 mod readiness;
 mod recorded_answers;
 mod recovery;
