@@ -1,7 +1,8 @@
 //! Checks that one client never costs the others anything. See `docs/develop/chaos.md`.
 //!
 //! Three members with a memory limit serve the usual clients, which are called *modest* here. Careless
-//! clients use the same keyspace, bucket, shards and cache: first each alone, and then all together.
+//! clients use the same keyspace, bucket, shards, cache and virtual host: first each alone, and then all
+//! together.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -45,7 +46,7 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 pub const ROUND: Duration = Duration::from_secs(5);
 
 /// The services that get careless clients: one for each protocol.
-pub const TARGETS: [&str; 4] = ["etcd-default", "s3-blocks", "kafka-pinned", "redis"];
+pub const TARGETS: [&str; 5] = ["etcd-default", "s3-blocks", "kafka-pinned", "redis", "amqp"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Habit {

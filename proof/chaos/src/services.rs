@@ -3,6 +3,7 @@
 mod cache;
 mod keyspace;
 mod objects;
+mod queue;
 mod topic;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use serde_json::Value;
 use self::cache::{Cache, ShardedCache};
 use self::keyspace::Keyspace;
 use self::objects::Objects;
+use self::queue::Queue;
 use self::topic::{Routing, Topic};
 use crate::Result;
 use crate::careless::Habit;
@@ -104,7 +106,7 @@ pub fn create(testbed: &Testbed) -> Result<Vec<Arc<dyn Service>>> {
     let pinned = Topic::create(testbed, "kafka-pinned", Routing::Pinned)?;
     let routed = Topic::create(testbed, "kafka-routed", Routing::ByMetadata)?;
     let cache = Cache::create(testbed)?;
-    Ok(vec![
+    let mut services: Vec<Arc<dyn Service>> = vec![
         Arc::new(Keyspace::open(testbed, keyspace::DEFAULT)?),
         Arc::new(Keyspace::create_beside(testbed, &cache)?),
         Arc::new(inline),
@@ -113,7 +115,11 @@ pub fn create(testbed: &Testbed) -> Result<Vec<Arc<dyn Service>>> {
         Arc::new(routed),
         Arc::new(cache),
         Arc::new(ShardedCache::create(testbed)?),
-    ])
+    ];
+    if testbed.has_amqp {
+        services.push(Arc::new(Queue::create(testbed)?));
+    }
+    Ok(services)
 }
 
 fn parse_entry(partition: usize, id: &[u8]) -> Result<Entry> {

@@ -1,15 +1,15 @@
 //! The cluster under test, with TLS on all ports and authentication, and the commands of its operator.
 
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_harness::cluster::Host;
+use quorate_harness::cluster::{Host, bare};
 use quorate_harness::dial::Dialer;
-use quorate_harness::{Cluster, Setup, TIMEOUT};
+use quorate_harness::{Cluster, Setup, TIMEOUT, process};
 use quorate_tls::issue::{Authority, Subject};
 use quorate_tls::{ClientSettings, KeyPair};
 use serde_json::Value;
@@ -37,6 +37,8 @@ pub struct Testbed {
     /// The time between two writes of one client.
     pub interval: Duration,
     pub has_erasure: bool,
+    /// False if the members run a release without AMQP.
+    pub has_amqp: bool,
     ids: [u64; MEMBERS],
     logs: Option<PathBuf>,
 }
@@ -44,11 +46,13 @@ pub struct Testbed {
 impl Testbed {
     /// Starts at most [`MEMBERS`] members, with the words of `launcher` before their program.
     pub fn start(options: &Options, members: usize, launcher: &[&str]) -> Testbed {
+        let has_amqp = has_flag(&options.binary, "--listen-amqp-urls");
         let mut setup = Setup {
             client_scheme: "https",
             peer_scheme: "https",
             s3_scheme: Some("https"),
             kafka_scheme: Some("https"),
+            amqp_scheme: has_amqp.then_some("https"),
             ..Setup::new(&options.binary, members)
                 .with_caches()
                 .flag("--bcrypt-cost=4")
@@ -66,6 +70,7 @@ impl Testbed {
             timeout: options.timeout,
             interval: options.interval,
             has_erasure: options.has_erasure,
+            has_amqp,
             ids: [0; MEMBERS],
             logs: options.logs.clone(),
         };
@@ -130,8 +135,13 @@ impl Testbed {
 
     /// Returns the TLS settings of a client that offers these application protocols.
     pub fn tls(&self, protocols: &'static [&'static str]) -> quorate_tls::Client {
+        self.tls_of("client", protocols)
+    }
+
+    /// Works like `tls`, with the certificate of this name.
+    pub fn tls_of(&self, name: &str, protocols: &'static [&'static str]) -> quorate_tls::Client {
         let settings = ClientSettings {
-            certificate: Some(self.key_pair("client")),
+            certificate: Some(self.key_pair(name)),
             trusted_ca_file: Some(self.authority()),
             protocols,
             ..ClientSettings::default()
@@ -297,6 +307,11 @@ impl Drop for Testbed {
     fn drop(&mut self) {
         self.save_logs();
     }
+}
+
+fn has_flag(binary: &Path, flag: &str) -> bool {
+    let help = process::output(bare(binary).args(["serve", "--help"]));
+    String::from_utf8_lossy(&help.stdout).contains(flag)
 }
 
 fn answer(output: &Output) -> Result<Value> {

@@ -147,7 +147,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
         "harness",
         &["amqp-wire", "protocol", "api", "client", "checker", "wire", "kafka", "streams", "resp", "scram"],
     ),
-    ("chaos", &["protocol", "api", "client", "checker", "harness", "kafka", "resp", "tls"]),
+    ("chaos", &["protocol", "api", "client", "checker", "harness", "kafka", "resp", "amqp-wire", "tls"]),
     (
         "server",
         &[
