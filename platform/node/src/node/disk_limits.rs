@@ -4,6 +4,9 @@
 //! service whose groups write faster must plan the space itself. These limits have no effect until a service
 //! sets them.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 pub use quorate_blocks::{Capacity, reserve_bytes};
@@ -44,4 +47,16 @@ impl DiskLimits {
     pub fn pinned_segments(&self) -> usize {
         self.pinned_segments.load(Ordering::Relaxed)
     }
+}
+
+/// Returns the allocated disk space of a directory's files. State files are sparse, so lengths would mislead.
+pub fn allocated_bytes(directory: &Path) -> u64 {
+    let files = fs::read_dir(directory).into_iter().flatten().flatten();
+    files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()
+}
+
+/// Returns the device of `path`, or of its nearest existing ancestor.
+pub fn device(path: &Path) -> u64 {
+    let mut ancestors = path.ancestors().chain([Path::new(".")]);
+    ancestors.find_map(|ancestor| fs::metadata(ancestor).ok()).map_or(0, |metadata| metadata.dev())
 }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use quorate_blocks::{has_room, is_nearly_exhausted};
 use quorate_config::Config;
 use quorate_detector::{DiskSample, Space};
+use quorate_kv::GroupKind;
 
 #[derive(Debug, Default)]
 pub struct DiskWatch {
@@ -18,7 +19,8 @@ pub struct DiskWatch {
     log_write: AtomicU64,
     probe_write: AtomicU64,
     space: Mutex<Space>,
-    is_service_short: AtomicBool,
+    /// For each kind of group, whether its service lacks space.
+    short_services: [AtomicBool; GroupKind::ALL.len()],
 }
 
 impl DiskWatch {
@@ -28,14 +30,14 @@ impl DiskWatch {
     }
 
     /// Makes the disk count as low on space even above its reserve, because a service needs more than that.
-    pub fn set_short_of_space(&self, is_short: bool) {
-        self.is_service_short.store(is_short, Ordering::Relaxed);
+    pub fn set_short_of_space(&self, kind: GroupKind, is_short: bool) {
+        self.short_services[kind as usize].store(is_short, Ordering::Relaxed);
     }
 
     pub(crate) fn sample(&self) -> DiskSample {
         let writes = [&self.log_write, &self.probe_write].map(|write| write.load(Ordering::Relaxed));
-        let of_service =
-            if self.is_service_short.load(Ordering::Relaxed) { Space::Low } else { Space::Ample };
+        let is_short = self.short_services.iter().any(|is_short| is_short.load(Ordering::Relaxed));
+        let of_service = if is_short { Space::Low } else { Space::Ample };
         DiskSample {
             pending_write: writes.into_iter().filter(|number| *number != 0).min(),
             space: of_service.max(*self.space.lock()),

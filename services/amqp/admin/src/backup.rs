@@ -64,7 +64,7 @@ async fn import(
         ImportOutcome::Accepted { attempt } => Ok(Some(attempt)),
         ImportOutcome::Finished => Ok(None),
         ImportOutcome::NotEmpty => Err(Status::already_exists(
-            "quorate: the virtual host has other queues or exchanges, and is left as it is: see --as",
+            "quorate: the virtual host has queues or exchanges, and is left as it is: delete it first, or see --as",
         )),
         ImportOutcome::Superseded => {
             Err(Status::aborted("quorate: another restore of the virtual host has begun"))

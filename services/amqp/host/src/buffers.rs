@@ -1,7 +1,9 @@
-//! Bounds the memory of all connections: unfinished messages, unapplied commands, and unwritten replies.
+//! Bounds the memory of connections: unfinished messages, unapplied commands, unwritten replies, and the
+//! bodies of deliveries. The virtual hosts share the member's account, and their connections share theirs.
 //!
-//! A connection that is above its share is not read. If all such connections waited with half a message, none
-//! would finish. So one of them at a time gets the *overdraft*, and is read anyway.
+//! A connection that is above its share is not read, and gets no large body. If all such connections waited
+//! with half a message, none would finish. So one of each virtual host at a time gets the *overdraft*, and goes
+//! on anyway.
 
 use std::sync::Arc;
 
@@ -16,6 +18,7 @@ const GUARANTEED_BYTES: usize = 256 << 10;
 const OVERDRAFT_TIMEOUT_MS: u64 = 10_000;
 const EXCESS_TIMEOUT_MS: u64 = 60_000;
 
+/// The memory of the connections to one virtual host.
 pub struct Buffers {
     account: Account,
     overdraft: Arc<Semaphore>,
@@ -25,29 +28,31 @@ pub struct Buffers {
 pub struct Allowance {
     charge: Charge,
     incoming_bytes: usize,
+    /// The next delivery is too large for the share.
+    is_body_refused: bool,
     /// For how long the connection has been above its share, and for how long it has had the overdraft.
     excess_ms: Option<u64>,
-    overdrafts: Arc<Semaphore>,
     overdraft: Option<(OwnedSemaphorePermit, u64)>,
+    overdrafts: Arc<Semaphore>,
+}
+
+pub fn account_of_member(node: &NodeContext) -> Account {
+    node.accounts.open("amqp_buffer_bytes", node.config.memory_limit().bytes_for(Share::AmqpBuffers))
 }
 
 impl Buffers {
-    pub fn of_member(node: &NodeContext) -> Buffers {
-        let limit = node.config.memory_limit().bytes_for(Share::AmqpBuffers);
-        Buffers::new(node.accounts.open("amqp_buffer_bytes", limit))
-    }
-
-    fn new(account: Account) -> Buffers {
-        Buffers { account, overdraft: Arc::new(Semaphore::new(1)) }
+    pub fn new(of_member: &Account) -> Buffers {
+        Buffers { account: of_member.child(0), overdraft: Arc::new(Semaphore::new(1)) }
     }
 
     pub fn allowance(&self) -> Allowance {
         Allowance {
             charge: self.account.child(GUARANTEED_BYTES).charge(0),
             incoming_bytes: 0,
+            is_body_refused: false,
             excess_ms: None,
-            overdrafts: Arc::clone(&self.overdraft),
             overdraft: None,
+            overdrafts: Arc::clone(&self.overdraft),
         }
     }
 }
@@ -58,13 +63,33 @@ impl Allowance {
         self.charge.resize(bytes);
         self.incoming_bytes = incoming_bytes;
         self.excess_ms = (self.charge.account().room() == 0).then(|| self.excess_ms.unwrap_or(0));
-        if !self.needs_overdraft() {
+        if !self.is_above_share() && !self.is_body_refused {
             self.overdraft = None;
         }
     }
 
+    pub fn is_above_share(&self) -> bool {
+        self.excess_ms.is_some()
+    }
+
     pub fn can_read(&self) -> bool {
-        !self.needs_overdraft() || self.overdraft.is_some()
+        !self.is_above_share() || self.incoming_bytes < GUARANTEED_BYTES || self.overdraft.is_some()
+    }
+
+    /// Returns true if a message of this size may be read for a delivery now. It counts until the next update.
+    pub fn admit_body(&mut self, bytes: usize) -> bool {
+        self.is_body_refused =
+            bytes > GUARANTEED_BYTES && self.overdraft.is_none() && !self.charge.try_grow(bytes);
+        !self.is_body_refused
+    }
+
+    /// Lets the next connection have the overdraft, unless this one needs it to finish what it receives.
+    pub fn yield_overdraft(&mut self) {
+        self.overdraft.take_if(|_| self.incoming_bytes < GUARANTEED_BYTES);
+    }
+
+    pub fn needs_overdraft(&self) -> bool {
+        self.overdraft.is_none() && (self.is_body_refused || !self.can_read())
     }
 
     /// Returns a future for the overdraft, which keeps its place in the queue. Pass its output to
@@ -93,10 +118,6 @@ impl Allowance {
         }
         is_overdue
     }
-
-    fn needs_overdraft(&self) -> bool {
-        self.excess_ms.is_some() && self.incoming_bytes >= GUARANTEED_BYTES
-    }
 }
 
 #[cfg(test)]
@@ -105,7 +126,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_large_message_at_a_time_exceeds_the_limit_and_small_ones_pass() {
-        let buffers = Buffers::new(Account::root(1 << 20));
+        let buffers = Buffers::new(&Account::root(1 << 20));
         let [mut first, mut second, mut small] = [(); 3].map(|()| buffers.allowance());
         first.update(2 << 20, 2 << 20);
         second.update(1 << 20, 1 << 20);
@@ -113,27 +134,40 @@ mod tests {
         assert_eq!([&first, &second, &small].map(Allowance::can_read), [false, false, true]);
 
         first.overdraw(first.overdraft().await);
+        first.yield_overdraft();
         assert!(first.can_read());
         assert_eq!(buffers.overdraft.available_permits(), 0);
-        assert_eq!(
-            [&mut first, &mut second, &mut small].map(|it| it.tick(OVERDRAFT_TIMEOUT_MS)),
-            [true, false, false]
-        );
+        let overdue = [&mut first, &mut second, &mut small].map(|it| it.tick(OVERDRAFT_TIMEOUT_MS));
+        assert_eq!(overdue, [true, false, false]);
 
         first.update(0, 0);
         second.overdraw(second.overdraft().await);
         assert!(second.can_read() && !first.tick(EXCESS_TIMEOUT_MS));
     }
 
-    #[test]
-    fn a_stalled_consumer_is_read_but_closed_once_it_stays_above_its_share() {
-        let buffers = Buffers::new(Account::root(4 << 20));
-        let mut stalled = [(); 2].map(|()| buffers.allowance());
-        stalled[0].update(1 << 20, 0);
-        stalled[1].update(16 << 20, 0);
-        assert_eq!(
-            stalled.map(|mut it| (it.can_read(), it.tick(EXCESS_TIMEOUT_MS))),
-            [(true, false), (true, true)]
-        );
+    #[tokio::test]
+    async fn large_bodies_take_turns_beyond_the_share() {
+        let buffers = Buffers::new(&Account::root(8 << 20));
+        let mut consumers = [(); 3].map(|()| buffers.allowance());
+        assert_eq!(consumers.each_mut().map(|it| it.admit_body(3 << 20)), [true, false, false]);
+        let [_, second, third] = &mut consumers;
+        assert!(third.needs_overdraft() && third.can_read());
+        second.overdraw(second.overdraft().await);
+        assert!(second.admit_body(3 << 20));
+        second.update(3 << 20, 0);
+        assert_eq!(buffers.overdraft.available_permits(), 0);
+        second.yield_overdraft();
+        assert_eq!(buffers.overdraft.available_permits(), 1);
+    }
+
+    #[tokio::test]
+    async fn each_virtual_host_has_an_overdraft_of_its_own() {
+        let account = Account::root(1 << 20);
+        for mut allowance in [(); 2].map(|()| Buffers::new(&account).allowance()) {
+            allowance.update(12 << 20, 12 << 20);
+            assert_eq!(allowance.overdrafts.available_permits(), 1);
+            allowance.overdraw(allowance.overdraft().await);
+            std::mem::forget(allowance);
+        }
     }
 }

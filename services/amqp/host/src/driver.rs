@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::feed::{Connections, RESTORING};
 use crate::replica::VirtualHostReplica;
+use crate::space::Space;
 use crate::{blocking, calls, directory};
 
 const TICK: Duration = Duration::from_millis(50);
@@ -32,11 +33,11 @@ pub fn election_ticks(config: &Config) -> u32 {
     config.election_timeout_ms.div_ceil(TICK.as_millis() as u64).try_into().unwrap_or(u32::MAX)
 }
 
-pub async fn run(cluster: Weak<Cluster>, host: Arc<VirtualHostReplica>) {
+pub async fn run(cluster: Weak<Cluster>, host: Arc<VirtualHostReplica>, space: Arc<Space>) {
     loop {
         if host.feed.with(|_| ()).is_some() {
             let Some(cluster) = cluster.upgrade() else { return };
-            Driver::new(cluster, &host).run().await;
+            Driver::new(cluster, &host, &space).run().await;
         }
         end_leftover(&host).await;
     }
@@ -69,6 +70,7 @@ async fn end_leftover(host: &VirtualHostReplica) {
 struct Driver<'a> {
     cluster: Arc<Cluster>,
     host: &'a Arc<VirtualHostReplica>,
+    space: &'a Space,
     election_ticks: u32,
     /// The round and the leader to which entries were last sent.
     leader: Option<(u64, u64)>,
@@ -79,11 +81,12 @@ struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    fn new(cluster: Arc<Cluster>, host: &'a Arc<VirtualHostReplica>) -> Self {
+    fn new(cluster: Arc<Cluster>, host: &'a Arc<VirtualHostReplica>, space: &'a Space) -> Self {
         Driver {
             election_ticks: election_ticks(&cluster.node.config),
             cluster,
             host,
+            space,
             leader: None,
             next_tick: Instant::now(),
             ticks_since_report: 0,
@@ -117,7 +120,12 @@ impl<'a> Driver<'a> {
         }
         let replica = &self.host.replica;
         let bytes = entries.iter().map(|entry| entry.len() as u64).sum();
-        while !replica.unsaved.admit(bytes, replica.node.now_ms()) && !replica.is_stopping() {
+        let space = self.space;
+        let is_admitted = || {
+            replica.unsaved_log.bytes() < space.allowance_bytes()
+                && replica.unsaved.admit(bytes, replica.node.now_ms())
+        };
+        while !is_admitted() && !replica.is_stopping() && !replica.has_failed() {
             sleep(PACING_INTERVAL).await;
             self.tick_if_due();
         }

@@ -56,7 +56,7 @@ pub struct AmqpFrontend {
 /// Where an open connection is served.
 enum Destination {
     Here(Box<Session>),
-    Elsewhere(relay::Stream),
+    Elsewhere(relay::Stream, Settings),
 }
 
 enum Refusal {
@@ -84,7 +84,9 @@ impl Frontend for AmqpFrontend {
             open.hold(client.begin_request());
             let ended = match opened {
                 Ok(Some(Destination::Here(session))) => session.run(socket, open.closing()).await,
-                Ok(Some(Destination::Elsewhere(stream))) => relay::copy(socket, stream, open.closing()).await,
+                Ok(Some(Destination::Elsewhere(stream, settings))) => {
+                    relay::copy(socket, stream, settings, open.closing()).await
+                }
                 refused => refused.map(drop),
             };
             match ended {
@@ -160,7 +162,13 @@ impl Opener<'_> {
     async fn open(&self, given: &str, settings: Settings, input: &[u8]) -> Result<Destination, Refusal> {
         let login = self.login.clone().expect("the handshake has a login before it opens");
         let group = self.admit(&login, given).await?;
-        let opening = Opening { group, login, settings, input: input.to_vec().into() };
+        let opening = Opening {
+            group,
+            member: self.service.cluster.member(),
+            login,
+            settings,
+            input: input.to_vec().into(),
+        };
         let deadline = Instant::now() + self.service.cluster.node.request_timeout();
         loop {
             match self.find_replica(directory::name_for(given), &opening).await {
@@ -218,7 +226,7 @@ impl Opener<'_> {
         let mut members = by_preference(entry, cluster.member());
         while let Some(member) = cluster.node.peers.take_replica(entry.id, &mut members) {
             match self.service.relay.open(member, opening).await {
-                Ok(stream) => return Ok(Destination::Elsewhere(stream)),
+                Ok(stream) => return Ok(Destination::Elsewhere(stream, opening.settings)),
                 Err(error) => why = error.to_string(),
             }
         }

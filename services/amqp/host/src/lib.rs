@@ -9,7 +9,7 @@
 //! | `relay` | passes a connection on, if this member has no replica |
 //! | `session`, `buffers` | serves an open connection, within the member's memory |
 //! | `feed`, `driver` | joins the connections to the log, and runs the feed's timers |
-//! | `replica`, `blocking` | hosts the state, and says why publishers must wait |
+//! | `replica`, `blocking`, `space` | hosts the state, says why publishers must wait, and watches the disks |
 //! | [`calls`], `operator`, [`backup`] | answers the administration, on a member with a replica |
 #![forbid(unsafe_code)]
 
@@ -28,5 +28,6 @@ mod relay;
 mod replica;
 mod service;
 mod session;
+mod space;
 
 pub use service::{AmqpBuilder, AmqpService, LISTEN_FLAG};

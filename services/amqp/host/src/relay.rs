@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,12 +21,13 @@ use hyper::upgrade::Upgraded;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
+use quorate_amqp::Settings;
 use quorate_node::NodeContext;
 use quorate_node::peers::tunnel::{Purpose, Tunnel};
 use quorate_node::ports::socket::Socket;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Reader, Writer};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, copy_buf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 use crate::service::AmqpService;
@@ -128,14 +130,13 @@ impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for UntilF
 
 /// Copies both ways, until the other member has closed the stream. It does so when the requests end. They end
 /// early if `stop` completes, and the client is then told that the member stops.
-pub async fn copy(socket: Socket, stream: Stream, stop: impl Future) -> io::Result<()> {
-    let (from_client, mut to_client) = tokio::io::split(socket);
+pub async fn copy(socket: Socket, stream: Stream, settings: Settings, stop: impl Future) -> io::Result<()> {
+    let (from_client, to_client) = tokio::io::split(socket);
     let (from_member, mut to_member) = tokio::io::split(stream);
-    let mut from_client = BufReader::with_capacity(COPY_BYTES, from_client);
-    let mut from_member = BufReader::with_capacity(COPY_BYTES, from_member);
+    let has_moved = &AtomicBool::new(false);
     let requests = async {
         let is_stopping = tokio::select! {
-            copied = copy_buf(&mut from_client, &mut to_member) => copied.map(|_| false)?,
+            copied = pass_on(from_client, &mut to_member, has_moved) => copied.map(|()| false)?,
             _ = stop => true,
         };
         _ = timeout(STOP_TIMEOUT, to_member.shutdown()).await;
@@ -145,7 +146,34 @@ pub async fn copy(socket: Socket, stream: Stream, stop: impl Future) -> io::Resu
     };
     tokio::select! {
         ended = requests => ended,
-        ended = copy_buf(&mut from_member, &mut to_client) => ended.map(drop),
+        ended = pass_on(from_member, to_client, has_moved) => ended,
+        Some(()) = stalled(settings, has_moved) => Err(io::ErrorKind::TimedOut.into()),
+    }
+}
+
+async fn pass_on(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    has_moved: &AtomicBool,
+) -> io::Result<()> {
+    let mut buffer = vec![0; COPY_BYTES];
+    while let read @ 1.. = from.read(&mut buffer).await? {
+        to.write_all(&buffer[..read]).await?;
+        to.flush().await?;
+        has_moved.store(true, Ordering::Relaxed);
+    }
+    Ok(())
+}
+
+/// Completes when not even heartbeats pass any more. The other member has then dropped the client, but the
+/// end of the stream is stuck behind what the client does not read. Returns `None` if heartbeats are off.
+async fn stalled(settings: Settings, has_moved: &AtomicBool) -> Option<()> {
+    let interval = Duration::from_millis(settings.silence_timeout_ms()?);
+    loop {
+        sleep(interval).await;
+        if !has_moved.swap(false, Ordering::Relaxed) {
+            return Some(());
+        }
     }
 }
 
@@ -177,12 +205,16 @@ pub async fn serve(service: Arc<AmqpService>, tunnel: Tunnel) -> io::Result<()> 
 
 async fn serve_stream(service: &AmqpService, request: Request<Incoming>) -> io::Result<()> {
     let mut stream = TokioIo::new(hyper::upgrade::on(request).await.map_err(io::Error::other)?);
-    let opening = Reader::whole(receive(&mut stream).await?).map_err(io::Error::other)?;
+    let opening: Opening = Reader::whole(receive(&mut stream).await?).map_err(io::Error::other)?;
+    let node = &service.cluster.node;
+    let failure = node.peers.failure_of(NodeId(opening.member));
     let opened = Session::open(service, opening);
     send(&mut stream, opened.as_ref().map_or_else(|why| why.as_bytes(), |_| &[])).await?;
-    let Ok(mut session) = opened else { return Ok(()) };
-    session.is_relayed = true;
-    session.run(stream, service.cluster.node.shutdown.draining()).await
+    let Ok(session) = opened else { return Ok(()) };
+    tokio::select! {
+        ended = session.run(stream, node.shutdown.draining()) => ended,
+        () = failure => Err(io::ErrorKind::ConnectionAborted.into()),
+    }
 }
 
 async fn send(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {

@@ -18,6 +18,7 @@ use quorate_protocol::codec::{Reader, Writer};
 use quorate_queues::{Entry, ImportOutcome, ImportStep, Output, VirtualHost, VirtualHostKind};
 use quorate_storage::Store;
 
+use crate::buffers::Buffers;
 use crate::directory::name_for_clients;
 use crate::feed::Feed;
 
@@ -29,19 +30,21 @@ pub struct VirtualHostReplica {
     /// The name in the directory while the virtual host is not in the trash.
     pub name: String,
     pub feed: Feed,
+    pub buffers: Buffers,
     state: RwLock<VirtualHost<Store>>,
     machine: SharedMachine<Self>,
     proposer: Proposer<ImportOutcome>,
 }
 
 impl VirtualHostReplica {
-    pub fn new(replica: &Arc<Replica>, name: &str, state: VirtualHost<Store>) -> Self {
+    pub fn new(replica: &Arc<Replica>, name: &str, state: VirtualHost<Store>, buffers: Buffers) -> Self {
         let given = ShortString::truncated(name_for_clients(name));
         let kind = VirtualHostKind::new(given, NodeId(replica.member()), timeout_ticks(&replica.node.config));
         VirtualHostReplica {
             replica: Arc::clone(replica),
             name: name.into(),
             feed: Feed::default(),
+            buffers,
             machine: SharedMachine::new(kind, &state),
             state: RwLock::new(state),
             proposer: Proposer::new(replica),

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_amqp_wire::ShortString;
+use quorate_budget::Account;
 use quorate_config::Config;
 use quorate_kv::{GroupKind, original_name};
 use quorate_node::cluster::export::Exports;
-use quorate_node::cluster::{Hosted, Job, NewReplica, Refusals, ServiceBuilder};
+use quorate_node::cluster::{Cause, Hosted, Job, NewReplica, Refusals, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::metrics::family::Family;
 use quorate_node::peers::tunnel::Purpose;
@@ -17,13 +19,15 @@ use quorate_node::{Cluster, Service};
 use quorate_protocol::NodeId;
 use quorate_queues::VirtualHostKind;
 use quorate_storage::{StorageError, Store};
+use tokio::task::AbortHandle;
 
 use crate::backup::FileFormat;
-use crate::buffers::Buffers;
+use crate::buffers::{self, Buffers};
 use crate::calls::{self, Calls};
 use crate::frontend::{self, AmqpFrontend};
 use crate::relay::{self, Relay};
 use crate::replica::VirtualHostReplica;
+use crate::space::{self, Space};
 use crate::{blocking, directory, driver, metrics};
 
 pub const LISTEN_FLAG: &str = "listen-amqp-urls";
@@ -48,7 +52,9 @@ impl ServiceBuilder for AmqpBuilder {
         Arc::new(AmqpService {
             cluster: Arc::clone(cluster),
             exports: Exports::new(cluster),
-            buffers: Buffers::of_member(&cluster.node),
+            buffers: buffers::account_of_member(&cluster.node),
+            space: Arc::default(),
+            planner: Mutex::default(),
             relay: Relay::new(&cluster.node),
         })
     }
@@ -57,7 +63,9 @@ impl ServiceBuilder for AmqpBuilder {
 pub struct AmqpService {
     pub(crate) cluster: Arc<Cluster>,
     pub exports: Arc<Exports<FileFormat>>,
-    pub(crate) buffers: Buffers,
+    buffers: Account,
+    space: Arc<Space>,
+    planner: Mutex<Option<AbortHandle>>,
     pub(crate) relay: Relay,
 }
 
@@ -89,6 +97,8 @@ impl Service for AmqpService {
         let cluster = Arc::clone(&self.cluster);
         self.cluster.rpc.serve::<Calls, _>(&node.runtime, move |it| calls::answer(Arc::clone(&cluster), it));
         self.exports.serve(&self.cluster);
+        let plan = space::run(Arc::clone(&self.cluster), Arc::clone(&self.space));
+        *self.planner.lock() = Some(node.spawn_when_ready(&node.runtime, ("amqp-space", Box::pin(plan))));
         let service = Arc::clone(&self);
         let take =
             move |tunnel| _ = service.cluster.node.runtime.spawn(relay::serve(Arc::clone(&service), tunnel));
@@ -103,9 +113,10 @@ impl Service for AmqpService {
         let state = new.replica.files.restore(new.store)?;
         new.replica.withdraw_when_low_on_space();
         let name = new.name.split_once('/').map_or(new.name, |(_, name)| original_name(name));
-        let host = Arc::new(VirtualHostReplica::new(new.replica, name, state));
+        let host = Arc::new(VirtualHostReplica::new(new.replica, name, state, Buffers::new(&self.buffers)));
         let hosted = Hosted::new(&host);
-        let driver = driver::run(Arc::downgrade(&self.cluster), Arc::clone(&host));
+        let driver = driver::run(Arc::downgrade(&self.cluster), Arc::clone(&host), Arc::clone(&self.space));
+        self.space.has_replicas.notify_one();
         Ok(Hosted {
             workers: vec![("amqp-feed", Box::pin(driver))],
             on_stop: Box::new(move || {
@@ -122,7 +133,7 @@ impl Service for AmqpService {
             let Some((usage, is_restoring)) = host.read().map(|it| (it.usage(), it.is_restoring())) else {
                 continue;
             };
-            let importing = is_restoring.then_some(quorate_node::cluster::Cause::Importing);
+            let importing = is_restoring.then_some(Cause::Importing);
             let causes = blocking::cause(&self.cluster, entry, usage).into_iter().chain(importing);
             refusals.groups.extend(causes.map(|cause| (entry.id, cause)));
         }
@@ -147,5 +158,6 @@ impl Service for AmqpService {
     fn stop(&self) {
         self.cluster.node.peers.set_tunnels(Purpose::Streams, None);
         self.exports.stop();
+        self.planner.lock().take().inspect(AbortHandle::abort);
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_amqp::{Connection, Rights, Settings};
+use quorate_amqp::{Connection, Lookup, Rights, Settings};
 use quorate_amqp_wire::Method;
 use quorate_budget::{Client, Tenant};
 use quorate_kv::Auth;
@@ -38,13 +38,15 @@ const LARGE_READ_BYTES: usize = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opening {
     pub group: GroupId,
+    /// The member to which the client is connected.
+    pub member: u64,
     pub login: Login,
     pub settings: Settings,
     /// What the client has sent after `connection.open`.
     pub input: Bytes,
 }
 
-layout!(struct Opening { group, login, settings, input });
+layout!(struct Opening { group, member, login, settings, input });
 
 pub struct Session {
     cluster: Arc<Cluster>,
@@ -67,14 +69,14 @@ pub struct Session {
     output: Vec<u8>,
     written: usize,
     /// If true, the end of the input can also mean that the relaying member stops.
-    pub is_relayed: bool,
+    is_relayed: bool,
 }
 
 impl Session {
     /// # Errors
     /// Returns why this member cannot serve the connection now.
     pub fn open(service: &AmqpService, opening: Opening) -> Result<Session, &'static str> {
-        let Opening { group, login, settings, input } = opening;
+        let Opening { group, member, login, settings, input } = opening;
         let cluster = &service.cluster;
         let link = Link::open(&service.serving_replica(group).ok_or("the member has no replica")?)?;
         let auth = cluster.users().ok_or("the member stops")?;
@@ -83,6 +85,7 @@ impl Session {
         connection.restrict(Rights { user: login.user.clone(), privilege });
         let mut session = Session {
             cluster: Arc::clone(cluster),
+            allowance: link.host.buffers.allowance(),
             link,
             connection,
             login,
@@ -90,14 +93,13 @@ impl Session {
             privilege,
             rate: None,
             paused_until: None,
-            allowance: service.buffers.allowance(),
             block_reason: None,
             held: VecDeque::new(),
             input: input.into(),
             read_bytes: SMALL_READ_BYTES,
             output: Vec::new(),
             written: 0,
-            is_relayed: false,
+            is_relayed: member != cluster.member(),
         };
         session.take_rate();
         Ok(session)
@@ -121,10 +123,9 @@ impl Session {
             if self.connection.is_finished() || has_input_ended && self.output.is_empty() {
                 return Ok(());
             }
-            if self.allowance.can_read() {
-                overdraft = None;
-            } else {
-                overdraft.get_or_insert_with(|| Box::pin(self.allowance.overdraft()));
+            match self.allowance.needs_overdraft() {
+                true => _ = overdraft.get_or_insert_with(|| Box::pin(self.allowance.overdraft())),
+                false => overdraft = None,
             }
             let can_read = self.connection.can_read() && !self.is_paused() && !has_input_ended;
             let unwritten = &self.output[self.written..];
@@ -177,7 +178,11 @@ impl Session {
     fn fill_output(&mut self) {
         let lock = || self.link.state();
         let mut state = None;
-        self.connection.write(&mut self.output, |id| state.get_or_insert_with(lock).as_ref()?.message(id));
+        self.connection.write(&mut self.output, |id| match state.get_or_insert_with(lock) {
+            Some(state) if !self.allowance.admit_body(state.message_size(id).unwrap_or(0)) => Lookup::Later,
+            state => state.as_ref().and_then(|state| state.message(id)).into(),
+        });
+        drop(state);
         if self.output.is_empty() {
             self.connection.on_flushed();
         }
@@ -231,6 +236,10 @@ impl Session {
         if self.allowance.tick(TICK.as_millis() as u64) {
             return Err(io::Error::new(io::ErrorKind::OutOfMemory, "it holds too much memory for too long"));
         }
+        if self.allowance.is_above_share() {
+            self.connection.release_body();
+        }
+        self.allowance.yield_overdraft();
         if self.is_paused() {
             self.connection.on_read();
         }

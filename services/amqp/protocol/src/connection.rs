@@ -18,13 +18,14 @@ use bytes::BytesMut;
 use quorate_amqp_wire::method::{ConnectionBlocked, ConnectionCloseOk, ConnectionUnblocked};
 use quorate_amqp_wire::{Exception, Frame, Method, ReplyCode, ShortString, frame};
 use quorate_queues::limits::CREDIT_BYTES;
-use quorate_queues::{Action, Message, MessageId, Reply};
+use quorate_queues::{Action, MessageId, Reply};
 
 use crate::handshake::Settings;
 use crate::multiplexer::Event;
 use crate::rights::Rights;
 use assembly::Assembly;
 pub use assembly::MAX_MESSAGE_BYTES;
+pub use outbox::Lookup;
 use outbox::{Deliveries, Outbox};
 use transactions::Transactions;
 pub use transactions::{MAX_TRANSACTION_BYTES, MAX_TRANSACTION_OPERATIONS};
@@ -33,9 +34,9 @@ pub use transactions::{MAX_TRANSACTION_BYTES, MAX_TRANSACTION_OPERATIONS};
 /// time to read why it is closed.
 pub const CLOSE_TIMEOUT_MS: u64 = 30_000;
 
-/// A client is dropped after this many heartbeat intervals of silence. The specification says two, but
-/// RabbitMQ can take three, and clients that send no heartbeats while they work on a message rely on that.
-const SILENT_INTERVALS: u64 = 3;
+/// A blocked connection gets a heartbeat this often, even if it has asked for none. Since it is not read, only a
+/// failed write shows that its client has gone.
+const PROBE_INTERVAL_MS: u64 = 2_000;
 
 const MAX_PENDING_WEIGHT: usize = 1 << 20;
 const MAX_UNWRITTEN_REPLY_BYTES: usize = 1 << 20;
@@ -195,16 +196,21 @@ impl Connection {
     /// Appends the next part of the output; nothing if there is none. `read` is
     /// [`VirtualHost::message`](quorate_queues::VirtualHost::message). When the socket has taken all of it,
     /// the host must call [`on_flushed`](Self::on_flushed), and only then this function again.
-    pub fn write(&mut self, out: &mut Vec<u8>, read: impl FnMut(MessageId) -> Option<Message>) {
+    pub fn write<L: Into<Lookup>>(&mut self, out: &mut Vec<u8>, mut read: impl FnMut(MessageId) -> L) {
         let start = out.len();
-        if !self.outbox.write(out, self.settings.frame_max, &mut self.writing, read) {
-            // The feed has ended, and has taken the message with it. No later reply may overtake this one.
+        if !self.outbox.write(out, self.settings.frame_max, &mut self.writing, |id| read(id).into()) {
+            // No later reply may overtake this delivery.
             self.outbox = Outbox::default();
             self.phase = Phase::Running;
             self.shut_down("the member has lost contact with the virtual host");
-            self.outbox.write(out, self.settings.frame_max, &mut self.writing, |_| None);
+            self.outbox.write(out, self.settings.frame_max, &mut self.writing, |_| Lookup::Gone);
         }
         self.is_writing = out.len() != start;
+    }
+
+    /// Frees the body of the delivery that is being written. [`write`](Self::write) reads it again.
+    pub fn release_body(&mut self) {
+        self.outbox.release_body();
     }
 
     /// Notes that the socket has taken some bytes.
@@ -238,13 +244,16 @@ impl Connection {
         match self.phase {
             Phase::Closing | Phase::Draining if idle_ms >= CLOSE_TIMEOUT_MS => self.phase = Phase::Finished,
             Phase::Running | Phase::Ending { .. } if heartbeat_ms != 0 => {
-                if now_ms.saturating_sub(self.last_heard_ms) > SILENT_INTERVALS * heartbeat_ms {
+                if Some(now_ms.saturating_sub(self.last_heard_ms)) > self.settings.silence_timeout_ms() {
                     self.phase = Phase::Finished;
                 } else if self.is_announced && idle_ms >= heartbeat_ms / 2 {
                     self.outbox.request_heartbeat();
                 }
             }
             _ => {}
+        }
+        if self.is_blocked && idle_ms >= PROBE_INTERVAL_MS {
+            self.outbox.request_heartbeat();
         }
     }
 
@@ -281,6 +290,8 @@ impl Connection {
         if let (Some(rights), Some(action)) = (&self.rights, &action) {
             rights.check(action)?;
         }
+        // A client could have begun a message on each channel before there was a reason.
+        let is_publish = is_publish || matches!(action, Some(Action::Publish { .. }));
         if let Some(reason) = self.block_reason.clone().filter(|_| is_publish) {
             self.is_blocked = true;
             self.notify(ConnectionBlocked { reason }.into());

@@ -21,6 +21,10 @@ pub const HANDSHAKE_TIMEOUT_MS: u64 = 10_000;
 /// The header of AMQP 0-9, which some clients of 0-9-1 still send.
 const OLD_PROTOCOL_HEADER: [u8; 8] = *b"AMQP\x01\x01\0\x09";
 
+/// A client is dropped after this many heartbeat intervals of silence. The specification says two, but
+/// RabbitMQ can take three, and clients that send no heartbeats while they work on a message rely on that.
+const SILENT_INTERVALS: u64 = 3;
+
 const LOGIN_FRAME_MAX: u32 = 8 << 10;
 
 /// The specification's minimum. RabbitMQ demands twice as much, and so refuses older releases of amqplib.
@@ -81,6 +85,13 @@ pub struct Settings {
 }
 
 layout!(struct Settings { channel_max in short, frame_max, heartbeat_s in short; flags wants_cancel, wants_blocked });
+
+impl Settings {
+    /// Returns the silence after which the client is dropped, or `None` if heartbeats are off.
+    pub fn silence_timeout_ms(&self) -> Option<u64> {
+        (self.heartbeat_s != 0).then(|| SILENT_INTERVALS * u64::from(self.heartbeat_s) * 1_000)
+    }
+}
 
 /// What the host must do next, after it has written the output.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,7 +19,8 @@ mod multiplexer;
 mod rights;
 
 pub use connection::{
-    CLOSE_TIMEOUT_MS, Connection, MAX_MESSAGE_BYTES, MAX_TRANSACTION_BYTES, MAX_TRANSACTION_OPERATIONS,
+    CLOSE_TIMEOUT_MS, Connection, Lookup, MAX_MESSAGE_BYTES, MAX_TRANSACTION_BYTES,
+    MAX_TRANSACTION_OPERATIONS,
 };
 pub use handshake::{Credentials, HANDSHAKE_TIMEOUT_MS, Handshake, Identity, Settings, Step};
 pub use multiplexer::{ConnectionKey, Event, Multiplexer};

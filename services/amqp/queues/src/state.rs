@@ -170,6 +170,11 @@ impl<S: Storage> VirtualHost<S> {
         }
     }
 
+    /// Returns the [size](Message::size) of a message without reading it, or `None` if it has been freed.
+    pub fn message_size(&self, id: MessageId) -> Option<usize> {
+        self.content.messages.size(id).map(|size| size as usize)
+    }
+
     /// Reads a message from the store. Returns `None` if it has been freed.
     pub fn message(&self, id: MessageId) -> Option<Message> {
         Some(self.content.messages.read(id, &|key| read(&self.store, key))?.message)

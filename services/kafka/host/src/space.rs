@@ -3,8 +3,6 @@
 //! Nothing happens until the shards exist, so a cluster that no Kafka client has used has no such limits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +11,7 @@ use parking_lot::Mutex;
 use quorate_group::Replicated;
 use quorate_kv::{DirectoryEntry, GroupKind, Storage};
 use quorate_node::Cluster;
-use quorate_node::disk_limits::Capacity;
+use quorate_node::disk_limits::{Capacity, allocated_bytes, device};
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::replica::apply::KindHost;
 use quorate_node::rpc::Interface;
@@ -116,7 +114,8 @@ impl Planner {
         let allowance = measurement.allowance();
         let base = measurement.base_allowance();
         let before = self.recent.back().copied();
-        self.cluster.node.disk_watch.set_short_of_space(allowance < base && !measurement.states.is_empty());
+        let is_short = allowance < base && !measurement.states.is_empty();
+        self.cluster.node.disk_watch.set_short_of_space(GroupKind::Shard, is_short);
         if allowance < base && before != Some(allowance) {
             let growth = |disk: Disk| measurement.growth_on(disk.device, base);
             let mib = growth(measurement.log_disk).max(growth(measurement.state_disk)).div_ceil(1 << 20);
@@ -251,18 +250,6 @@ fn state_file(shard: &ShardReplica) -> StateFile {
     let other_bytes = in_use.saturating_sub(tail_bytes + shard.replica().unsaved_log.bytes());
     let reusable_bytes = allocated_bytes(&shard.replica().files.directory).saturating_sub(other_bytes);
     StateFile { reusable_bytes, tail_bytes }
-}
-
-/// Returns the allocated disk space of a directory's files. State files are sparse, so lengths would mislead.
-fn allocated_bytes(directory: &Path) -> u64 {
-    let files = fs::read_dir(directory).into_iter().flatten().flatten();
-    files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()
-}
-
-/// Returns the device of `path`, or of its nearest existing ancestor.
-fn device(path: &Path) -> u64 {
-    let mut ancestors = path.ancestors().chain([Path::new(".")]);
-    ancestors.find_map(|ancestor| fs::metadata(ancestor).ok()).map_or(0, |metadata| metadata.dev())
 }
 
 /// Measures the file system that holds `path`. One that does not report its size counts as unlimited.

@@ -1,5 +1,5 @@
 //! The replies that a connection has not yet written. A delivery's message is read only when its turn comes,
-//! so a client that does not read keeps at most one body in its member's memory.
+//! so a client that does not read keeps at most one body in its member's memory, and even that can be released.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -10,6 +10,22 @@ use quorate_amqp_wire::method::{BasicAck, BasicReturn};
 use quorate_amqp_wire::{Method, ReplyCode, ShortString, frame};
 use quorate_queues::limits::DELIVERY_OVERHEAD_BYTES;
 use quorate_queues::{Delivery, Message, MessageId, Reply, Request};
+
+/// A host's answer when a connection needs the message of a delivery.
+#[derive(Debug)]
+pub enum Lookup {
+    Found(Message),
+    /// The host has no memory for it now. The output pauses before this delivery.
+    Later,
+    /// The feed has ended, and has taken the message with it.
+    Gone,
+}
+
+impl From<Option<Message>> for Lookup {
+    fn from(message: Option<Message>) -> Self {
+        message.map_or(Lookup::Gone, Lookup::Found)
+    }
+}
 
 /// One write ends with the frame that reaches this size.
 const WRITE_BYTES: usize = 256 << 10;
@@ -35,8 +51,11 @@ impl AddAssign for Deliveries {
 #[derive(Debug)]
 struct Body {
     channel: u16,
-    bytes: Bytes,
+    /// `None` while it is released.
+    bytes: Option<Bytes>,
     written: usize,
+    /// The stored message, from which a released body is read again; `None` for a returned message.
+    message: Option<MessageId>,
     /// The delivery that is complete with it; none for a returned message.
     completes: Deliveries,
 }
@@ -60,7 +79,13 @@ impl Outbox {
     }
 
     pub fn body_bytes(&self) -> usize {
-        self.body.as_ref().map_or(0, |body| body.bytes.len())
+        self.body.as_ref().and_then(|body| body.bytes.as_ref()).map_or(0, Bytes::len)
+    }
+
+    pub fn release_body(&mut self) {
+        if let Some(body) = self.body.as_mut().filter(|body| body.message.is_some()) {
+            body.bytes = None;
+        }
     }
 
     pub fn request_heartbeat(&mut self) {
@@ -87,58 +112,86 @@ impl Outbox {
         out: &mut Vec<u8>,
         frame_max: u32,
         deliveries: &mut Deliveries,
-        mut read: impl FnMut(MessageId) -> Option<Message>,
+        mut read: impl FnMut(MessageId) -> Lookup,
     ) -> bool {
-        let end = out.len() + WRITE_BYTES;
-        if core::mem::take(&mut self.needs_heartbeat) && self.is_empty() {
-            frame::put_heartbeat(out);
-        }
+        let start = out.len();
+        let end = start + WRITE_BYTES;
         while out.len() < end {
+            let stored = match self.next_lookup().map(&mut read) {
+                Some(Lookup::Found(message)) => Some(message),
+                Some(Lookup::Later) => break,
+                Some(Lookup::Gone) => return false,
+                None => None,
+            };
             if let Some(body) = &mut self.body {
+                body.bytes = stored.map(|message| message.body).or(body.bytes.take());
                 body.write_frame(out, frame_max);
             } else {
                 let Some((channel, reply)) = self.replies.pop_front() else { break };
                 self.reply_bytes -= weight(&reply);
-                self.body = match reply {
-                    Reply::Method(method) => {
-                        frame::put_method(out, channel, &method);
-                        None
-                    }
-                    Reply::Return(message) => Some(Body::begin(out, channel, &no_route(&message), message)),
-                    Reply::Delivery(delivery) => {
-                        let Some(mut message) = read(delivery.message) else { return false };
-                        let completes = Deliveries {
-                            count: 1,
-                            credit_bytes: DELIVERY_OVERHEAD_BYTES + message.size() as u64,
-                        };
-                        delivery.annotate(&mut message);
-                        Some(Body {
-                            completes,
-                            ..Body::begin(out, channel, &delivery.into_method(&message), message)
-                        })
-                    }
-                };
+                self.body = Body::of_reply(out, channel, reply, stored);
             }
-            if let Some(body) = self.body.take_if(|body| body.written == body.bytes.len()) {
+            if let Some(body) = self.body.take_if(|body| body.is_written()) {
                 *deliveries += body.completes;
             }
         }
+        if core::mem::take(&mut self.needs_heartbeat) && out.len() == start {
+            frame::put_heartbeat(out);
+        }
         true
+    }
+
+    /// Returns the stored message that the next frames need.
+    fn next_lookup(&self) -> Option<MessageId> {
+        match (&self.body, self.replies.front()) {
+            (Some(body), _) => body.message.filter(|_| body.bytes.is_none()),
+            (None, Some((_, Reply::Delivery(delivery)))) => Some(delivery.message),
+            (None, _) => None,
+        }
     }
 }
 
 impl Body {
-    /// Appends the frames that precede a message's body.
+    /// Appends the frames of a reply up to its body, if it has one. A delivery needs its `stored` message.
+    fn of_reply(out: &mut Vec<u8>, channel: u16, reply: Reply, stored: Option<Message>) -> Option<Body> {
+        match reply {
+            Reply::Method(method) => {
+                frame::put_method(out, channel, &method);
+                None
+            }
+            Reply::Return(message) => Some(Body::begin(out, channel, &no_route(&message), message)),
+            Reply::Delivery(delivery) => {
+                let mut stored = stored?;
+                let credit_bytes = DELIVERY_OVERHEAD_BYTES + stored.size() as u64;
+                let message = Some(delivery.message);
+                delivery.annotate(&mut stored);
+                let begun = Body::begin(out, channel, &delivery.into_method(&stored), stored);
+                Some(Body { message, completes: Deliveries { count: 1, credit_bytes }, ..begun })
+            }
+        }
+    }
+
     fn begin(out: &mut Vec<u8>, channel: u16, method: &Method, message: Message) -> Body {
         frame::put_method(out, channel, method);
         frame::put_header(out, channel, message.body.len() as u64, &message.properties);
-        Body { channel, bytes: message.body, written: 0, completes: Deliveries::default() }
+        Body {
+            channel,
+            bytes: Some(message.body),
+            written: 0,
+            message: None,
+            completes: Deliveries::default(),
+        }
     }
 
     fn write_frame(&mut self, out: &mut Vec<u8>, frame_max: u32) {
-        let end = self.bytes.len().min(self.written + frame_max as usize - frame::OVERHEAD_BYTES);
-        frame::put_body(out, self.channel, &self.bytes[self.written..end]);
+        let Some(bytes) = &self.bytes else { return };
+        let end = bytes.len().min(self.written + frame_max as usize - frame::OVERHEAD_BYTES);
+        frame::put_body(out, self.channel, &bytes[self.written..end]);
         self.written = end;
+    }
+
+    fn is_written(&self) -> bool {
+        self.bytes.as_ref().is_some_and(|bytes| bytes.len() == self.written)
     }
 }
 

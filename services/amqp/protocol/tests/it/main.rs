@@ -1,5 +1,6 @@
 //! Connections and a virtual host together, driven by the bytes of clients.
 
+mod backpressure;
 mod backup;
 mod client;
 mod cluster;

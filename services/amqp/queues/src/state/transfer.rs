@@ -45,9 +45,9 @@ pub enum ImportStep {
 pub enum ImportOutcome {
     /// The step is done, and the restore goes on as this attempt.
     Accepted { attempt: u64 },
-    /// This backup has been restored, now or earlier.
+    /// This backup has been restored, and no client has connected since.
     Finished,
-    /// The virtual host has queues, exchanges or bindings that are not from this backup.
+    /// The virtual host has queues, exchanges or bindings that may differ from this backup.
     NotEmpty,
     /// A later attempt has begun, or a page is missing.
     Superseded,
@@ -63,6 +63,8 @@ pub(super) struct Import {
     attempt: u64,
     pages: u64,
     pub is_finished: bool,
+    /// The last id that was in use when it finished. Every later client takes a higher one.
+    last_id: u64,
 }
 
 layout!(struct SavedRecord { key, value });
@@ -74,7 +76,7 @@ layout!(enum ImportStep "virtual host: step of a restore" {
 layout!(enum ImportOutcome "virtual host: outcome of a restore" {
     0 => Accepted { attempt }, 1 => Finished, 2 => NotEmpty, 3 => Superseded, 4 => Damaged,
 });
-layout!(struct Import { origin, attempt, pages, is_finished });
+layout!(struct Import { origin, attempt, pages, is_finished, last_id });
 
 /// Chooses the records of a checkpoint that a backup has.
 #[derive(Debug, Default)]
@@ -136,9 +138,11 @@ impl<S: Storage> VirtualHost<S> {
     }
 
     fn begin_import(&mut self, index: u64, origin: &[u8], mut replies: Replies) -> ImportOutcome {
-        let Content { import, topology, feeds, .. } = &self.content;
+        let Content { import, counters, topology, feeds, .. } = &self.content;
         if topology.record_count() > STANDARD_EXCHANGES.len() {
-            let is_restored = import.as_ref().is_some_and(|import| import.origin == origin);
+            let is_restored = import
+                .as_ref()
+                .is_some_and(|import| import.origin == origin && import.last_id == counters.last_id);
             return if is_restored { ImportOutcome::Finished } else { ImportOutcome::NotEmpty };
         }
         for feed in Vec::from_iter(feeds.open()) {
@@ -151,20 +155,24 @@ impl<S: Storage> VirtualHost<S> {
         }
         self.content = Content { feeds: core::mem::take(&mut self.content.feeds), ..Content::default() };
         let origin = Bytes::copy_from_slice(origin);
-        self.set_import(index, Import { origin, attempt: index, pages: 0, is_finished: false });
+        self.set_import(index, Import { origin, attempt: index, pages: 0, is_finished: false, last_id: 0 });
         ImportOutcome::Accepted { attempt: index }
     }
 
     fn finish_import(&mut self, index: u64, import: Import, mut replies: Replies) -> ImportOutcome {
         let Ok(content) = Content::load_all(&self.store) else { return ImportOutcome::Damaged };
         self.content = content;
-        self.set_import(index, Import { is_finished: true, ..import });
+        self.content.import = None;
         for member in self.content.clients.members() {
             // Opening a feed closes the connections that the member had before.
             let feed = self.content.feeds.next_id(member);
             self.apply(index, Entry::Feed(quorate_feed::Entry::Open { feed, nonce: 0 }), replies.reborrow());
             self.end_feed(index, feed, &mut replies);
         }
+        self.set_import(
+            index,
+            Import { is_finished: true, last_id: self.content.counters.last_id, ..import },
+        );
         ImportOutcome::Finished
     }
 
