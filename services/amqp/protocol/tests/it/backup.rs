@@ -115,7 +115,7 @@ fn a_virtual_host_with_a_queue_is_left_alone() {
 #[test]
 fn records_that_refer_to_absent_ones_are_refused() {
     let mut records = backup();
-    records.retain(|record| !Writer::whole(record).ends_with(b"ready"));
+    records.retain(|record| !Writer::whole(record).windows(5).any(|bytes| bytes == b"ready"));
     let mut cluster = Cluster::new(1);
     let finish = upload(&mut cluster, &records);
     assert_eq!(import(&mut cluster, finish), ImportOutcome::Damaged);
