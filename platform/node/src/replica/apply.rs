@@ -79,6 +79,12 @@ pub trait KindHost: Sized + Send + Sync + 'static {
     /// Encodes a command that changes nothing.
     fn encode_noop(&self, origin: Origin) -> Bytes;
 
+    /// Returns the wall-clock time that the kind sees: see [`Now::wall_us`].
+    fn wall_us(&self) -> u64 {
+        let node = &self.replica().node;
+        node.clock_lead.correct(ticks::wall_us(), node.level.get())
+    }
+
     /// Reads what a command will need from a paged index, so that it is cached when the command is applied.
     fn prefetch(_state: &StateOf<Self>, _command: &CommandOf<Self>) {}
 
@@ -317,11 +323,7 @@ impl<H: KindHost> Applier<H> {
     }
 
     fn now(&self) -> Now {
-        let node = &self.host.replica().node;
-        Now {
-            monotonic_ms: node.now_ms(),
-            wall_us: node.clock_lead.correct(ticks::wall_us(), node.level.get()),
-        }
+        Now { monotonic_ms: self.host.replica().node.now_ms(), wall_us: self.host.wall_us() }
     }
 
     fn step(&mut self, input: Input<InputOf<H>>) {

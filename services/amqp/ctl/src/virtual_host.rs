@@ -118,7 +118,7 @@ fn row(host: &pb::VirtualHost) -> Vec<String> {
         [queues, messages, bytes(usage.bytes), connections, consumers]
     });
     let state = match &host.usage {
-        None => "does not answer".into(),
+        None => "unavailable".into(),
         Some(usage) if usage.restoring => "being restored".into(),
         Some(usage) if !usage.blocked.is_empty() => format!("blocked: {}", usage.blocked),
         Some(_) => "serving".into(),

@@ -185,6 +185,7 @@ pub(crate) async fn answer(
             host.machine().submit(Report(feed));
             Ok(Response::Done)
         }
+        Request::Summary if !host.has_leader() => Err(unavailable("the virtual host has no leader")),
         Request::Summary => summary(&cluster, &host).map(Response::Summary),
         Request::Queues { after } => read(&host, |state| queues(state, &after)).await,
         Request::Queue { name, messages } => {

@@ -8,12 +8,10 @@ use bytes::Bytes;
 use quorate_config::Config;
 use quorate_feed::FeedId;
 use quorate_node::Cluster;
-use quorate_protocol::codec::Writer;
-use quorate_queues::Entry;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::feed::{Connections, RESTORING};
-use crate::replica::VirtualHostReplica;
+use crate::replica::{FEED_ELECTION_TIMEOUTS, VirtualHostReplica};
 use crate::space::Space;
 use crate::{blocking, calls, directory};
 
@@ -59,8 +57,7 @@ async fn end_leftover(host: &VirtualHostReplica) {
         };
         let pending = last.filter(|(ended, repeat_at)| *ended == feed && Instant::now() < *repeat_at);
         let (_, repeat_at) = *last.insert(pending.unwrap_or_else(|| {
-            let end = Writer::whole(&Entry::Feed(quorate_feed::Entry::End { feed }));
-            host.replica.orderer().propose(vec![end]);
+            host.end_feed(feed);
             (feed, Instant::now() + host.replica.node.answer_timeout())
         }));
         _ = timeout_at(repeat_at, host.feed.changed.notified()).await;
@@ -78,6 +75,8 @@ struct Driver<'a> {
     ticks_since_report: u32,
     leaderless_ticks: u32,
     last_used: Instant,
+    /// The feeds whose members were gone at the last report.
+    orphans: Vec<FeedId>,
 }
 
 impl<'a> Driver<'a> {
@@ -92,6 +91,7 @@ impl<'a> Driver<'a> {
             ticks_since_report: 0,
             leaderless_ticks: 0,
             last_used: Instant::now(),
+            orphans: Vec::new(),
         }
     }
 
@@ -154,10 +154,24 @@ impl<'a> Driver<'a> {
         if let Some(feed) = open_feed.flatten().filter(|_| self.ticks_since_report >= self.election_ticks) {
             self.ticks_since_report = 0;
             calls::report(&self.cluster, self.host, feed);
+            self.end_orphans();
         }
         if now - self.last_used >= LINGER {
             self.host.feed.abandon_if("the feed is unused", Connections::is_empty);
         }
+    }
+
+    /// Ends the feeds of members that have closed their connections to all others, and have not come back for
+    /// an election timeout. Only a member that has fallen silent gets the leader's longer timeout.
+    fn end_orphans(&mut self) {
+        let mut gone = self.host.read().map(|state| Vec::from_iter(state.feeds().open())).unwrap_or_default();
+        let node = &self.cluster.node;
+        let grace_ms = FEED_ELECTION_TIMEOUTS * node.config.election_timeout_ms;
+        let is_other = |feed: &FeedId| feed.member.0 != self.cluster.member();
+        gone.retain(|feed| is_other(feed) && !node.peers.detector().was_alive_within(feed.member, grace_ms));
+        gone.retain(|_| self.host.has_leader());
+        gone.iter().filter(|feed| self.orphans.contains(feed)).for_each(|feed| self.host.end_feed(*feed));
+        self.orphans = gone;
     }
 
     /// Returns why publishers are blocked, or as an error why all connections must close.
@@ -166,8 +180,7 @@ impl<'a> Driver<'a> {
         let directory = self.cluster.directory();
         let entry = directory::find(&directory, name).filter(|entry| entry.id == replica.id);
         let entry = entry.ok_or("the virtual host has been deleted")?;
-        let has_leader = replica.leadership.leader().is_some() && !replica.is_cut_off();
-        self.leaderless_ticks = if has_leader { 0 } else { self.leaderless_ticks + 1 };
+        self.leaderless_ticks = if self.host.has_leader() { 0 } else { self.leaderless_ticks + 1 };
         if self.leaderless_ticks / LEADERLESS_ELECTION_TIMEOUTS >= self.election_ticks {
             self.leaderless_ticks = 0;
             return Err("this member reaches no leader of the virtual host");

@@ -10,6 +10,7 @@
 //! | `session`, `buffers` | serves an open connection, within the member's memory |
 //! | `feed`, `driver` | joins the connections to the log, and runs the feed's timers |
 //! | `replica`, `blocking`, `space` | hosts the state, says why publishers must wait, and watches the disks |
+//! | `clock` | the time for TTLs and delays |
 //! | [`calls`], `operator`, [`backup`] | answers the administration, on a member with a replica |
 #![forbid(unsafe_code)]
 
@@ -17,6 +18,7 @@ pub mod backup;
 mod blocking;
 mod buffers;
 pub mod calls;
+mod clock;
 pub mod directory;
 mod driver;
 mod feed;

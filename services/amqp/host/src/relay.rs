@@ -135,18 +135,26 @@ pub async fn copy(socket: Socket, stream: Stream, settings: Settings, stop: impl
     let (from_member, mut to_member) = tokio::io::split(stream);
     let has_moved = &AtomicBool::new(false);
     let requests = async {
+        // An error is like the end: many clients close their socket without ending TLS.
         let is_stopping = tokio::select! {
-            copied = pass_on(from_client, &mut to_member, has_moved) => copied.map(|()| false)?,
+            _ = pass_on(from_client, &mut to_member, has_moved) => false,
             _ = stop => true,
         };
         _ = timeout(STOP_TIMEOUT, to_member.shutdown()).await;
         // The other member may still be reading what the client has sent.
         sleep(if is_stopping { STOP_TIMEOUT } else { LINGER }).await;
-        Ok(())
+    };
+    let responses = async {
+        let ended = pass_on(from_member, to_client, has_moved).await;
+        // The last requests of a client that has gone may still be on their way.
+        if ended.is_err() {
+            sleep(STOP_TIMEOUT).await;
+        }
+        ended
     };
     tokio::select! {
-        ended = requests => ended,
-        ended = pass_on(from_member, to_client, has_moved) => ended,
+        () = requests => Ok(()),
+        ended = responses => ended,
         Some(()) = stalled(settings, has_moved) => Err(io::ErrorKind::TimedOut.into()),
     }
 }

@@ -19,11 +19,12 @@ use quorate_queues::{Entry, ImportOutcome, ImportStep, Output, VirtualHost, Virt
 use quorate_storage::Store;
 
 use crate::buffers::Buffers;
+use crate::clock::Clock;
 use crate::directory::name_for_clients;
 use crate::feed::Feed;
 
 /// The leader ends the feed of a member that has been silent for this many election timeouts.
-const FEED_ELECTION_TIMEOUTS: u64 = 10;
+pub const FEED_ELECTION_TIMEOUTS: u64 = 10;
 
 pub struct VirtualHostReplica {
     pub replica: Arc<Replica>,
@@ -31,13 +32,20 @@ pub struct VirtualHostReplica {
     pub name: String,
     pub feed: Feed,
     pub buffers: Buffers,
+    clock: Arc<Clock>,
     state: RwLock<VirtualHost<Store>>,
     machine: SharedMachine<Self>,
     proposer: Proposer<ImportOutcome>,
 }
 
 impl VirtualHostReplica {
-    pub fn new(replica: &Arc<Replica>, name: &str, state: VirtualHost<Store>, buffers: Buffers) -> Self {
+    pub fn new(
+        replica: &Arc<Replica>,
+        name: &str,
+        state: VirtualHost<Store>,
+        buffers: Buffers,
+        clock: Arc<Clock>,
+    ) -> Self {
         let given = ShortString::truncated(name_for_clients(name));
         let kind = VirtualHostKind::new(given, NodeId(replica.member()), timeout_ticks(&replica.node.config));
         VirtualHostReplica {
@@ -45,6 +53,7 @@ impl VirtualHostReplica {
             name: name.into(),
             feed: Feed::default(),
             buffers,
+            clock,
             machine: SharedMachine::new(kind, &state),
             state: RwLock::new(state),
             proposer: Proposer::new(replica),
@@ -54,6 +63,15 @@ impl VirtualHostReplica {
     /// Locks the state, unless its machine has failed.
     pub fn read(&self) -> Option<RwLockReadGuard<'_, VirtualHost<Store>>> {
         Some(self.state.read()).filter(|_| !self.replica.has_failed())
+    }
+
+    pub fn has_leader(&self) -> bool {
+        self.replica.leadership.leader().is_some() && !self.replica.is_cut_off()
+    }
+
+    /// Proposes the end of a feed. The entry may be lost.
+    pub fn end_feed(&self, feed: FeedId) {
+        self.replica.orderer().propose(vec![Writer::whole(&Entry::Feed(quorate_feed::Entry::End { feed }))]);
     }
 
     /// Returns this member's feed, if the state has it as open.
@@ -115,6 +133,10 @@ impl KindHost for VirtualHostReplica {
     /// No attempt has the number 0.
     fn encode_noop(&self, origin: Origin) -> Bytes {
         encode(origin, ImportStep::Finish { attempt: 0, pages: 0 })
+    }
+
+    fn wall_us(&self) -> u64 {
+        self.clock.wall_us(self.replica.node.now_ms())
     }
 
     fn on_installed(&self, _: &VirtualHost<Store>) {

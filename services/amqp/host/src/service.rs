@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quorate_amqp_wire::ShortString;
 use quorate_budget::Account;
 use quorate_config::Config;
-use quorate_kv::{GroupKind, original_name};
+use quorate_kv::{Directory, GroupKind, original_name};
 use quorate_node::cluster::export::Exports;
 use quorate_node::cluster::{Cause, Hosted, Job, NewReplica, Refusals, ServiceBuilder};
 use quorate_node::groups::GroupId;
@@ -15,15 +15,18 @@ use quorate_node::metrics::family::Family;
 use quorate_node::peers::tunnel::Purpose;
 use quorate_node::ports::{Listener, Port, PortOpener};
 use quorate_node::replica::replay::{Replay, ReplayResult};
+use quorate_node::workers::Worker;
 use quorate_node::{Cluster, Service};
 use quorate_protocol::NodeId;
 use quorate_queues::VirtualHostKind;
 use quorate_storage::{StorageError, Store};
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::backup::FileFormat;
 use crate::buffers::{self, Buffers};
 use crate::calls::{self, Calls};
+use crate::clock::{self, Clock};
 use crate::frontend::{self, AmqpFrontend};
 use crate::relay::{self, Relay};
 use crate::replica::VirtualHostReplica;
@@ -54,7 +57,9 @@ impl ServiceBuilder for AmqpBuilder {
             exports: Exports::new(cluster),
             buffers: buffers::account_of_member(&cluster.node),
             space: Arc::default(),
-            planner: Mutex::default(),
+            clock: Arc::default(),
+            has_replicas: watch::Sender::new(false),
+            workers: Mutex::default(),
             relay: Relay::new(&cluster.node),
         })
     }
@@ -65,7 +70,10 @@ pub struct AmqpService {
     pub exports: Arc<Exports<FileFormat>>,
     buffers: Account,
     space: Arc<Space>,
-    planner: Mutex<Option<AbortHandle>>,
+    clock: Arc<Clock>,
+    /// Without replicas, the workers have no timers.
+    has_replicas: watch::Sender<bool>,
+    workers: Mutex<Vec<AbortHandle>>,
     pub(crate) relay: Relay,
 }
 
@@ -97,8 +105,12 @@ impl Service for AmqpService {
         let cluster = Arc::clone(&self.cluster);
         self.cluster.rpc.serve::<Calls, _>(&node.runtime, move |it| calls::answer(Arc::clone(&cluster), it));
         self.exports.serve(&self.cluster);
-        let plan = space::run(Arc::clone(&self.cluster), Arc::clone(&self.space));
-        *self.planner.lock() = Some(node.spawn_when_ready(&node.runtime, ("amqp-space", Box::pin(plan))));
+        let plan =
+            space::run(Arc::clone(&self.cluster), Arc::clone(&self.space), self.has_replicas.subscribe());
+        let follow =
+            clock::run(Arc::clone(&self.cluster), Arc::clone(&self.clock), self.has_replicas.subscribe());
+        let workers: [Worker; 2] = [("amqp-space", Box::pin(plan)), ("amqp-clock", Box::pin(follow))];
+        self.workers.lock().extend(workers.map(|worker| node.spawn_when_ready(&node.runtime, worker)));
         let service = Arc::clone(&self);
         let take =
             move |tunnel| _ = service.cluster.node.runtime.spawn(relay::serve(Arc::clone(&service), tunnel));
@@ -113,10 +125,15 @@ impl Service for AmqpService {
         let state = new.replica.files.restore(new.store)?;
         new.replica.withdraw_when_low_on_space();
         let name = new.name.split_once('/').map_or(new.name, |(_, name)| original_name(name));
-        let host = Arc::new(VirtualHostReplica::new(new.replica, name, state, Buffers::new(&self.buffers)));
+        let host = Arc::new(VirtualHostReplica::new(
+            new.replica,
+            name,
+            state,
+            Buffers::new(&self.buffers),
+            Arc::clone(&self.clock),
+        ));
         let hosted = Hosted::new(&host);
         let driver = driver::run(Arc::downgrade(&self.cluster), Arc::clone(&host), Arc::clone(&self.space));
-        self.space.has_replicas.notify_one();
         Ok(Hosted {
             workers: vec![("amqp-feed", Box::pin(driver))],
             on_stop: Box::new(move || {
@@ -124,6 +141,12 @@ impl Service for AmqpService {
             }),
             ..hosted
         })
+    }
+
+    fn after_replicas_change(&self, directory: &Directory, _is_waiting: &dyn Fn(GroupId) -> bool) {
+        let has_any =
+            directory.of_kind(GroupKind::VirtualHost).any(|(_, it)| it.is_held_by(self.cluster.member()));
+        self.has_replicas.send_if_modified(|known| std::mem::replace(known, has_any) != has_any);
     }
 
     fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
@@ -158,6 +181,6 @@ impl Service for AmqpService {
     fn stop(&self) {
         self.cluster.node.peers.set_tunnels(Purpose::Streams, None);
         self.exports.stop();
-        self.planner.lock().take().inspect(AbortHandle::abort);
+        self.workers.lock().drain(..).for_each(|worker| worker.abort());
     }
 }

@@ -13,7 +13,7 @@ use quorate_group::Replicated;
 use quorate_kv::{GroupKind, Storage};
 use quorate_node::Cluster;
 use quorate_node::disk_limits::{Capacity, allocated_bytes, device};
-use tokio::sync::Notify;
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use crate::replica::VirtualHostReplica;
@@ -40,13 +40,11 @@ const STATE_FACTOR: u64 = 2;
 
 pub struct Space {
     allowance_bytes: AtomicU64,
-    /// Signals that a replica has started.
-    pub has_replicas: Notify,
 }
 
 impl Default for Space {
     fn default() -> Self {
-        Space { allowance_bytes: MIN_ALLOWANCE_BYTES.into(), has_replicas: Notify::new() }
+        Space { allowance_bytes: MIN_ALLOWANCE_BYTES.into() }
     }
 }
 
@@ -79,18 +77,16 @@ impl Disk {
     }
 }
 
-pub async fn run(cluster: Arc<Cluster>, space: Arc<Space>) {
+pub async fn run(cluster: Arc<Cluster>, space: Arc<Space>, mut has_replicas: watch::Receiver<bool>) {
     loop {
-        let directory = cluster.directory();
-        let held =
-            directory.of_kind(GroupKind::VirtualHost).filter(|(_, it)| it.is_held_by(cluster.member()));
-        let held = Vec::from_iter(held.map(|(_, entry)| entry.id));
-        if held.is_empty() {
+        if !*has_replicas.borrow_and_update() {
             cluster.node.disk_watch.set_short_of_space(GroupKind::VirtualHost, false);
-            space.has_replicas.notified().await;
+            let Ok(()) = has_replicas.changed().await else { return };
             continue;
         }
-        let hosts = Vec::from_iter(held.into_iter().filter_map(|id| cluster.host::<VirtualHostReplica>(id)));
+        let directory = cluster.directory();
+        let hosts = directory.of_kind(GroupKind::VirtualHost).filter_map(|(_, entry)| cluster.host(entry.id));
+        let hosts = Vec::from_iter(hosts);
         let member = Arc::clone(&cluster);
         let Ok(allowance_bytes) = spawn_blocking(move || plan(&member, &hosts)).await else { return };
         space.allowance_bytes.store(allowance_bytes, Ordering::Relaxed);
