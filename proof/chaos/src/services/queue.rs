@@ -11,10 +11,10 @@ use quorate_harness::amqp::{Amqp, Login, short};
 use quorate_harness::dial::Dialer;
 use quorate_harness::{Cluster, TIMEOUT};
 
-use super::{Client, Position, Service, Stream, parse_entry};
+use super::{Client, Placement, Position, Service, Stream, parse_entry};
 use crate::careless::Habit;
 use crate::history::{Description, Entry, Streaming, WriteId};
-use crate::testbed::Testbed;
+use crate::testbed::{Testbed, list};
 use crate::{POLL_INTERVAL, Result, retry};
 
 const VIRTUAL_HOST: &str = "chaos";
@@ -53,6 +53,18 @@ impl Service for Queue {
 
     fn connect(&self, member: usize) -> Result<Box<dyn Client>> {
         Ok(Box::new(self.log_in(member)?))
+    }
+
+    /// Only the leader of a virtual host reports its metrics.
+    fn placement(&self, testbed: &Testbed) -> Result<Option<Placement>> {
+        let sample = format!("quorate_amqp_queues{{vhost=\"{VIRTUAL_HOST}\"}}");
+        let leads =
+            |dialer| Dialer { tls: None, ..dialer }.get("/metrics").is_ok_and(|it| it.contains(&sample));
+        let leader = testbed.dialers(Cluster::proxy_port).into_iter().position(leads);
+        let listed = testbed.ask("vhost list")?;
+        let row = list(&listed["vhosts"]).find(|it| it["name"] == VIRTUAL_HOST).ok_or("it is not listed")?;
+        let ids = list(&row["members"]).filter_map(|id| u64::from_str_radix(id.as_str()?, 16).ok());
+        Placement::new(leader, ids.filter_map(|id| testbed.member(&id.into())))
     }
 
     fn store_bulk(&self, _: &Testbed) -> Result<()> {
