@@ -1,10 +1,11 @@
-//! A small blocking client of AMQP 0-9-1. It has one channel, with publisher confirms, and no heartbeats.
+//! A small blocking client of AMQP 0-9-1, with one channel and publisher confirms. It sends no heartbeats.
 //!
 //! It never reconnects or repeats anything. A read that has timed out can be continued.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
+use std::time::Instant;
 
 use bytes::BytesMut;
 use quorate_amqp_wire::frame::{self, PROTOCOL_HEADER};
@@ -347,10 +348,19 @@ impl Amqp {
         }
     }
 
+    /// Skips heartbeats, which a blocked connection gets unasked. They do not extend the socket's timeout.
     fn read_frame(&mut self) -> Result<Frame> {
+        let begun = Instant::now();
         loop {
-            if let Some((_, frame)) = frame::take(&mut self.input, FRAME_MAX).map_err(unexpected)? {
-                return Ok(frame);
+            match frame::take(&mut self.input, FRAME_MAX).map_err(unexpected)? {
+                Some((_, Frame::Heartbeat)) => {
+                    if self.socket.read_timeout()?.is_some_and(|timeout| begun.elapsed() >= timeout) {
+                        return Err(Failure::Io(io::ErrorKind::WouldBlock.into()));
+                    }
+                    continue;
+                }
+                Some((_, frame)) => return Ok(frame),
+                None => {}
             }
             let mut buffer = [0; 1 << 16];
             match stream(&mut self.socket, &mut self.tls).read(&mut buffer)? {

@@ -16,6 +16,7 @@ mod machine;
 mod migration;
 mod obstacles;
 mod pacing;
+mod queues;
 mod quotas;
 mod routes;
 mod topics;

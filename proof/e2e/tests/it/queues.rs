@@ -44,9 +44,9 @@ fn connect(cluster: &Cluster, at: usize) -> Amqp {
 #[track_caller]
 fn connect_to(cluster: &Cluster, at: usize, virtual_host: &str) -> Amqp {
     let dial = || Amqp::dial(&Dialer::loopback(cluster.amqp_port(at)), Login::GUEST, virtual_host);
-    let mut outcome = dial();
-    wait_until!(outcome.is_ok() || (outcome = dial(), false).1, TIMEOUT, "m{at}: {:?}", outcome.err());
-    outcome.expect("a connection")
+    let mut found = None;
+    wait_until!(found.insert(dial()).is_ok(), TIMEOUT, "m{at}: {:?}", dial().err());
+    found.and_then(Result::ok).expect("a connection")
 }
 
 /// Declares a queue, and publishes these messages to it.

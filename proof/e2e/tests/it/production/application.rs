@@ -183,7 +183,7 @@ impl App {
             Kind::Bucket => Session::Bucket(self.s3(), self.name.clone()),
             Kind::Topic => Session::Topic(self.kafka()?, self.topic()),
             Kind::Cache => Session::Cache(self.redis()?),
-            Kind::VirtualHost => Session::VirtualHost(self.amqp()?),
+            Kind::VirtualHost => Session::VirtualHost(self.amqp()?.into()),
         })
     }
 
@@ -218,7 +218,7 @@ pub enum Session {
     Bucket(s3::Client, String),
     Topic(kafka::Connection, String),
     Cache(Redis),
-    VirtualHost(Amqp),
+    VirtualHost(Box<Amqp>),
 }
 
 impl Session {

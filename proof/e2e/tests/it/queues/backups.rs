@@ -49,16 +49,18 @@ fn virtual_hosts_are_restored_with_their_messages() {
 
     let target = start(2);
     target.ok(0, &words(&format!("restore {folder}")));
+    let again = format!("restore {folder} --only vhost/jobs");
+    target.ok(0, &words(&again));
     assert_holds(&mut connect(&target, 0), "plain", &["default"]);
     assert_eq!(json(&target, 0, "vhost list")["vhosts"][1]["quota_bytes"], 700 << 20);
     let mut client = connect_to(&target, 1, "jobs");
     assert_restored(&mut client);
 
-    // A repeated restore brings back nothing that has been consumed since.
-    target.ok(0, &words(&format!("restore {folder} --only vhost/jobs")));
+    // Once clients have changed the virtual host, a repetition must not claim to have restored it.
+    assert_refused(&target, 0, &again, "--as");
     assert_holds(&mut client, "left", &["new"]);
 
-    assert_refused(&source, 0, &format!("restore {folder} --only vhost/jobs"), "--as");
+    assert_refused(&source, 0, &again, "--as");
     assert_holds(&mut holder, "work", &["ready", "later"]);
     source.ok(0, &words(&format!("restore {folder} --only vhost/jobs --as copy")));
     assert_holds(&mut connect_to(&source, 0, "copy"), "work", &["held*", "ready"]);

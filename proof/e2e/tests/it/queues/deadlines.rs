@@ -60,3 +60,57 @@ fn a_new_leader_expires_messages_and_queues_and_ends_delays() {
     assert_holds(&mut client, "due", &["delayed"]);
     assert_holds(&mut client, "expiring", &[]);
 }
+
+mod long {
+    use quorate_harness::cluster::Host;
+
+    use super::*;
+    use crate::queues::{await_count, setup};
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    /// Starts members whose clocks are shifted by what [`shift_clock`] writes.
+    fn start_with_own_clocks(library: &str) -> Cluster {
+        let mut cluster = Cluster::prepare(setup(3).with_stable_leader());
+        for at in 0..3 {
+            shift_clock(&cluster, at, "+0");
+            let file = format!("FAKETIME_TIMESTAMP_FILE={}/clock-{at}", cluster.home().display());
+            let preload = format!("LD_PRELOAD={library}");
+            let launcher = ["env", "DONT_FAKE_MONOTONIC=1", "FAKETIME_CACHE_DURATION=1", &preload, &file];
+            cluster.set_host(at, Host { launcher: launcher.map(String::from).into(), ..Host::default() });
+        }
+        cluster.start_all();
+        cluster.await_level();
+        cluster
+    }
+
+    fn shift_clock(cluster: &Cluster, at: usize, offset: &str) {
+        let new = cluster.home().join("clock-new");
+        std::fs::write(&new, offset).expect("written");
+        std::fs::rename(new, cluster.home().join(format!("clock-{at}"))).expect("renamed");
+    }
+
+    #[test]
+    fn a_leader_whose_clock_jumps_expires_nothing_early_or_late() {
+        let Some(library) = quorate_harness::libfaketime() else {
+            return quorate_harness::skip("libfaketime is not installed");
+        };
+        let cluster = &start_with_own_clocks(&library);
+        connect(cluster, 0);
+        let wrong = leader(cluster);
+        let mut client = connect(cluster, wrong);
+        declare_with(&mut client, "hour", [("x-message-ttl", Value::I64(HOUR_MS))]);
+        declare_with(&mut client, "unused", [("x-expires", Value::I64(HOUR_MS))]);
+        declare_with(&mut client, "brief", [("x-message-ttl", Value::I64(DELAY_MS))]);
+        client.put("hour", "before").expect("confirmed");
+        for (number, offset) in ["+2h", "-2h", "+0"].into_iter().enumerate() {
+            shift_clock(cluster, wrong, offset);
+            let jumps = || cluster.log(wrong).matches("clock has jumped").count();
+            wait_until!(jumps() > number, TIMEOUT, "the member does not notice the jump to {offset}");
+            client.put("hour", offset).and_then(|()| client.put("brief", offset)).expect("confirmed");
+            await_count(&mut client, "brief", 0);
+        }
+        assert_holds(&mut client, "hour", &["before", "+2h", "-2h", "+0"]);
+        assert_holds(&mut client, "unused", &[]);
+    }
+}

@@ -52,14 +52,19 @@ fn the_quota_blocks_publishers_until_consumers_make_room() {
 }
 
 mod long {
+    use std::time::Duration;
+
+    use quorate_amqp_wire::Properties;
+    use quorate_amqp_wire::method::{BasicConsume, QueueBind};
     use quorate_harness::Cluster;
+    use quorate_harness::amqp::short;
     use quorate_harness::tmpfs::Tmpfs;
 
     use super::*;
     use crate::detection::leave_free;
     use crate::files::space::RESERVE_BYTES;
     use crate::queues::load::Load;
-    use crate::queues::{assert_holds, await_count, await_state, fill, leader, others, setup};
+    use crate::queues::{assert_holds, await_count, await_state, connect_to, fill, leader, others, setup};
 
     const DISK_BYTES: u64 = 256 << 20;
 
@@ -136,6 +141,57 @@ mod long {
         }));
         numbers.sort_unstable();
         assert_eq!(numbers, Vec::from_iter(0..PUBLISHERS));
+    }
+
+    #[test]
+    fn stalled_consumers_of_one_large_message_do_not_each_hold_a_copy() {
+        const CONSUMERS: usize = 70;
+        const LIMIT_BYTES: u64 = 512 << 20;
+        let mut cluster = Cluster::start(setup(1).flag(&format!("--memory-limit={LIMIT_BYTES}")));
+        json(&cluster, 0, "vhost create large");
+        let queues = Vec::from_iter((0..CONSUMERS).map(|number| number.to_string()));
+        let mut publisher = connect_to(&cluster, 0, "large");
+        for queue in &queues {
+            publisher.declare(queue).expect("a queue");
+            let bind = QueueBind { queue: short(queue), exchange: short("amq.fanout"), ..Default::default() };
+            publisher.call(bind).expect("a binding");
+        }
+        publisher.publish("amq.fanout", "", &Properties::default(), &vec![7; 16 << 20]).expect("sent");
+        publisher.await_confirms().expect("confirmed");
+        // After a restart, each delivery reads the body from the disk.
+        cluster.stop(0);
+        cluster.restart(0);
+
+        let stall = |queue: &String| {
+            let mut consumer = connect_to(&cluster, 0, "large");
+            consumer.send(BasicConsume { queue: short(queue), ..Default::default() }).expect("sent");
+            consumer
+        };
+        let _stalled = Vec::from_iter(queues.iter().map(stall));
+        cluster.shows(0, &format!("quorate_amqp_consumers{{vhost=\"large\"}} {CONSUMERS}"));
+        let load = Load::start(&cluster, "work", &[0], &[0]);
+        // A member that copies the body for each consumer needs a moment for that.
+        std::thread::sleep(Duration::from_secs(5));
+        assert_eq!(load.finish().check_undisturbed(), Ok(()));
+        let peak_bytes = cluster.member(0).peak_memory_bytes();
+        assert!(peak_bytes <= LIMIT_BYTES, "the member has taken {peak_bytes} bytes");
+    }
+
+    /// A blocked connection is not read, and these have no heartbeats. One of them is relayed.
+    #[test]
+    fn a_blocked_publisher_that_has_gone_is_noticed() {
+        let cluster = start(2);
+        json(&cluster, 0, "vhost create / --replicas 1 --quota 1MB");
+        let mut observer = connect(&cluster, 0);
+        fill(&mut observer, "held", &["first", "second"]);
+        observer.declare("work").expect("a queue");
+        for at in 0..2 {
+            let mut publisher = connect(&cluster, at);
+            publisher.get("held").expect("an answer");
+            publish_until_blocked(&mut publisher, "work", &[0; 100_000]);
+            drop(publisher);
+            await_count(&mut observer, "held", 2);
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 mod long {
     use quorate_harness::amqp::Amqp;
     use quorate_harness::proxy::Proxies;
-    use quorate_harness::{Cluster, TIMEOUT};
+    use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
     use crate::queues::{
         CONNECTION_FORCED, assert_holds, await_count, await_state, connect, exclusive, fill,
@@ -66,6 +66,8 @@ mod long {
         cluster.kill(a);
         cluster.kill(b);
         await_state(&cluster, left, "no-quorum");
+        let listed = || cluster.retry(&[left], &["vhost", "list"], TIMEOUT);
+        wait_until!(!listed().contains("serving"), TIMEOUT, "{}", listed());
         let plan =
             cluster.retry(&[left], &["recover", &format!("m{a}"), &format!("m{b}"), "--apply"], TIMEOUT);
         assert!(plan.contains("vhost default"), "{plan}");
