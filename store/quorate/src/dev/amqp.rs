@@ -12,7 +12,7 @@ pub(super) fn url(config: &Config) -> Option<String> {
 pub(super) fn examples(url: &str) -> String {
     format!(
         "Queues, with any client of RabbitMQ:\n\n  \
-         amqp-declare-queue -u {url} -q jobs\n  \
+         amqp-declare-queue -u {url} -d -q jobs\n  \
          amqp-publish -u {url} -r jobs -b hello\n  \
          amqp-get -u {url} -q jobs\n\n"
     )
