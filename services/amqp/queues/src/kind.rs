@@ -12,6 +12,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 
 use crate::command::Entry;
+use crate::limits::DEFAULT_QUOTA_BYTES;
 use crate::output::Output;
 use crate::state::{Replies, VirtualHost};
 
@@ -20,6 +21,7 @@ pub struct VirtualHostKind<S> {
     name: ShortString,
     member: NodeId,
     feed_timeout_ticks: u32,
+    quota_bytes: u64,
     /// `None` unless this replica is the established leader.
     leader: Option<Leader>,
     storage: PhantomData<fn() -> S>,
@@ -52,7 +54,21 @@ pub struct Report(pub FeedId);
 impl<S: Storage> VirtualHostKind<S> {
     /// Creates the kind for the replica on `member`. `name` appears only in error texts.
     pub fn new(name: ShortString, member: NodeId, feed_timeout_ticks: u32) -> Self {
-        VirtualHostKind { name, member, feed_timeout_ticks, leader: None, storage: PhantomData }
+        VirtualHostKind {
+            name,
+            member,
+            feed_timeout_ticks,
+            quota_bytes: DEFAULT_QUOTA_BYTES,
+            leader: None,
+            storage: PhantomData,
+        }
+    }
+
+    /// Sets the quota that bounds the copies of dead letters and delayed messages while this replica leads.
+    /// It takes effect with the next entry or tick. With 0, only the
+    /// [headroom](crate::limits::MIN_HEADROOM_BYTES) is left.
+    pub fn set_quota_bytes(&mut self, quota_bytes: u64) {
+        self.quota_bytes = quota_bytes;
     }
 
     /// An entry that only tells the time waits for a tick, so that messages with a TTL do not double the
@@ -61,10 +77,17 @@ impl<S: Storage> VirtualHostKind<S> {
         let Some(leader) = &mut self.leader else { return };
         // The clock reads 0 until the member has learned the time of a majority.
         let now_ms = context.now.wall_us / 1_000;
-        if !leader.is_expiring && now_ms != 0 && (state.is_due(now_ms) || is_tick && state.needs_time(now_ms))
+        let quota_bytes = self.quota_bytes;
+        if !leader.is_expiring
+            && now_ms != 0
+            && (state.is_due(now_ms, quota_bytes) || is_tick && state.needs_time(now_ms))
         {
             leader.is_expiring = true;
-            context.proposals.push(Writer::whole(&Entry::Expire { now_ms, last_id: state.last_id() }));
+            context.proposals.push(Writer::whole(&Entry::Expire {
+                now_ms,
+                last_id: state.last_id(),
+                quota_bytes,
+            }));
         }
         if !leader.is_continuing && state.has_pending_work() {
             leader.is_continuing = true;

@@ -36,6 +36,17 @@ pub const CLEANUP_STEP: usize = 1_000;
 /// has them.
 pub const MAX_REFERENCES: u64 = 2_000_000;
 
+/// The quota that the leader assumes until its host [sets](crate::VirtualHostKind::set_quota_bytes) one.
+pub const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+
+/// Dead letters and delayed messages may exceed the quota and [`MAX_REFERENCES`] by this part, and the quota
+/// by at least [`MIN_HEADROOM_BYTES`]. Beyond that, those that would add to the excess wait.
+///
+/// Without headroom, a virtual host that publishers have filled with such messages could never drain, because
+/// none of them would reach a consumer.
+pub const HEADROOM_FRACTION: u64 = 4;
+pub const MIN_HEADROOM_BYTES: u64 = 16 << 20;
+
 /// A resource of which a virtual host has a limited amount.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {

@@ -11,6 +11,7 @@
 //! | [`lists`], [`messages`] | references to messages, and the messages |
 //! | [`arrivals`], [`timers`] | when messages have arrived, and what must happen at which time |
 //! | [`letters`] | the dead letters that are yet to be routed |
+//! | [`room`] | which dead letters and delayed messages wait while the virtual host is full |
 //! | [`execution`], [`backlog`] | the commands, and those that wait for a later entry |
 //! | [`inspection`], [`transfer`] | what operators see; backup and restore |
 
@@ -25,6 +26,7 @@ mod lists;
 mod messages;
 mod records;
 mod restore;
+mod room;
 mod routing;
 mod timers;
 mod topology;
@@ -197,12 +199,14 @@ impl<S: Storage> VirtualHost<S> {
     }
 
     pub(crate) fn has_deadlines(&self) -> bool {
-        !self.content.timers.is_empty() || self.is_due(u64::MAX) || self.needs_time(u64::MAX)
+        !self.content.timers.is_empty() || self.content.letters.next().is_some() || self.needs_time(u64::MAX)
     }
 
     /// Returns true if an [`Entry::Expire`] would fire a timer or route a dead letter.
-    pub(crate) fn is_due(&self, now_ms: u64) -> bool {
-        self.content.letters.next().is_some() || self.content.timers.next_due(now_ms).is_some()
+    pub(crate) fn is_due(&self, now_ms: u64, quota_bytes: u64) -> bool {
+        self.content.letters.next().is_some()
+            || self.content.timers.next_due(now_ms).is_some()
+            || self.content.next_to_resume(quota_bytes).is_some()
     }
 
     /// Returns true if something waits for its start, or if the state's time misjudges whether a message has
@@ -216,8 +220,9 @@ impl<S: Storage> VirtualHost<S> {
     }
 
     pub(crate) fn has_pending_work(&self) -> bool {
-        let Content { topology, backlog, lists, messages, .. } = &self.content;
+        let Content { topology, backlog, lists, messages, letters, .. } = &self.content;
         !backlog.is_empty()
+            || letters.next_abandoned().is_some()
             || lists.has_orphans()
             || messages.has_unreferenced()
             || topology.abandoned.count() != 0

@@ -287,6 +287,16 @@ impl Cluster {
         self.commit(EntryKind::Noop, Bytes::new());
     }
 
+    /// Gives the leader a kind that knows this quota, and elects it again.
+    pub fn set_quota(&mut self, quota_bytes: u64) {
+        let mut kind = Kind::new(ShortString::truncated("/"), node(self.leader), FEED_TIMEOUT_TICKS);
+        kind.set_quota_bytes(quota_bytes);
+        let member = &mut self.members[self.leader];
+        member.machine = Machine::new(kind, &member.state);
+        self.elect(self.leader);
+        self.settle();
+    }
+
     pub fn kill(&mut self, member: usize) {
         self.members[member].is_down = true;
         self.sockets.iter_mut().filter(|it| it.member == member).for_each(|it| it.stage = Stage::Closed);

@@ -13,6 +13,7 @@ mod failover;
 mod handshake;
 mod overload;
 mod queues;
+mod quota;
 mod rights;
 mod simulation;
 mod transactions;

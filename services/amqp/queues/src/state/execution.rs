@@ -62,6 +62,8 @@ pub(super) struct Execution<'a> {
     executed: BTreeMap<u64, usize>,
     /// The nonce of the command's feed, which makes generated names hard to guess.
     nonce: u64,
+    /// Only an [`Entry::Expire`] has a quota, and only it routes dead letters and delayed messages.
+    quota_bytes: u64,
 }
 
 /// An exchange or a queue, as error texts name it.
@@ -89,6 +91,7 @@ impl<'a> Execution<'a> {
             work: 0,
             executed: BTreeMap::new(),
             nonce: 0,
+            quota_bytes: 0,
         }
     }
 
@@ -99,7 +102,8 @@ impl<'a> Execution<'a> {
                 self.resume();
                 None
             }
-            Entry::Expire { now_ms, last_id } => {
+            Entry::Expire { now_ms, last_id, quota_bytes } => {
+                self.quota_bytes = quota_bytes;
                 self.expire(now_ms, last_id);
                 None
             }
@@ -176,6 +180,7 @@ impl<'a> Execution<'a> {
     /// Frees messages of purged and deleted queues, and of deleted exchanges.
     fn clean(&mut self) {
         self.drop_abandoned_delays();
+        self.drop_abandoned_letters();
         for _ in 0..CLEANUP_STEP + self.content.messages.new_count() {
             let Some(reference) = self.content.lists.pop_orphaned() else { break };
             self.content.release(&reference);

@@ -3,11 +3,13 @@
 //! The leader's next entry routes them: it has the time for their headers, and can bound the work of copying
 //! them. The letters of one queue keep their order, and the queues take turns.
 
+use alloc::collections::BTreeSet;
+
 use quorate_amqp_wire::ShortString;
 use quorate_protocol::layout;
 
 use super::keys;
-use super::records::{LetterId, ListId, QueueId, Records, Writes};
+use super::records::{LetterId, ListId, MultiMap, QueueId, Records, Writes};
 use super::turns::Turns;
 use crate::drops::DropReason;
 use crate::output::MessageId;
@@ -23,7 +25,7 @@ pub struct Letter {
     pub list: ListId,
     pub reason: DropReason,
     pub route: DeadLetterRoute,
-    /// The letter is not in line, but waits for a timer.
+    /// The letter is not in line, but waits for a timer. A purge or a deletion of its queue ends it.
     pub is_postponed: bool,
 }
 
@@ -33,6 +35,9 @@ layout!(struct Letter { message, queue, queue_name, list, reason, route, is_post
 pub struct Letters {
     letters: Records<LetterId, Letter>,
     pub turns: Turns<QueueId, LetterId>,
+    postponed: MultiMap<ListId, LetterId>,
+    /// The lists that have ended, and whose postponed letters await cleanup.
+    abandoned: BTreeSet<ListId>,
 }
 
 impl Letters {
@@ -50,7 +55,9 @@ impl Letters {
     }
 
     pub fn push(&mut self, id: LetterId, letter: Letter) {
-        if !letter.is_postponed {
+        if letter.is_postponed {
+            self.postponed.insert(letter.list, id);
+        } else {
             self.turns.push(letter.queue, id);
         }
         self.letters.insert(id, letter);
@@ -65,7 +72,23 @@ impl Letters {
     }
 
     pub fn take_postponed(&mut self, id: LetterId) -> Letter {
-        self.letters.remove(id)
+        let letter = self.letters.remove(id);
+        self.postponed.remove(letter.list, id);
+        if self.postponed.count(letter.list) == 0 {
+            self.abandoned.remove(&letter.list);
+        }
+        letter
+    }
+
+    /// Notes that a queue's list has ended.
+    pub fn abandon(&mut self, list: ListId) {
+        if self.postponed.count(list) != 0 {
+            self.abandoned.insert(list);
+        }
+    }
+
+    pub fn next_abandoned(&self) -> Option<LetterId> {
+        self.postponed.first(*self.abandoned.first()?)
     }
 
     pub fn mark_stored(&mut self) {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_protocol::codec::{Reader, Writer};
 
 use super::keys;
-use super::records::Writes;
+use super::records::{MultiMap, TimerId, Writes};
 use crate::limits::CLEANUP_STEP;
 use crate::output::MessageId;
 use crate::stored::Stored;
@@ -26,6 +26,10 @@ pub struct Messages {
     heads: BTreeMap<MessageId, Head>,
     /// The messages that are waiting to be deleted.
     unreferenced: BTreeSet<MessageId>,
+    /// The [stalled](super::room) timers that wait for a message's other references to end.
+    watchers: MultiMap<MessageId, TimerId>,
+    /// The watched messages that have only one reference.
+    unshared: BTreeSet<MessageId>,
     bytes: u64,
     /// The messages that the current entry has published.
     new: BTreeMap<MessageId, Stored>,
@@ -76,6 +80,7 @@ impl Messages {
             self.unreferenced.remove(&id);
         }
         head.references += 1;
+        self.unshared.remove(&id);
     }
 
     pub fn release(&mut self, id: MessageId) {
@@ -83,6 +88,34 @@ impl Messages {
         head.references -= 1;
         if head.references == 0 {
             self.unreferenced.insert(id);
+        } else {
+            self.note_if_unshared(id);
+        }
+    }
+
+    pub fn is_shared(&self, id: MessageId) -> bool {
+        self.heads.get(&id).is_some_and(|head| head.references > 1)
+    }
+
+    /// The timer must stand for one of the message's references.
+    pub fn watch(&mut self, id: MessageId, timer: TimerId) {
+        self.watchers.insert(id, timer);
+        self.note_if_unshared(id);
+    }
+
+    pub fn unwatch(&mut self, id: MessageId, timer: TimerId) {
+        self.watchers.remove(id, timer);
+        self.unshared.remove(&id);
+    }
+
+    /// Returns a watcher that has the only reference to its message.
+    pub fn next_unshared(&self) -> Option<TimerId> {
+        self.watchers.first(*self.unshared.first()?)
+    }
+
+    fn note_if_unshared(&mut self, id: MessageId) {
+        if self.watchers.count(id) != 0 && !self.is_shared(id) {
+            self.unshared.insert(id);
         }
     }
 

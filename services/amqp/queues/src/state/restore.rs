@@ -176,14 +176,18 @@ impl Content {
     }
 
     fn load_timed_record(&mut self, kind: u8, id: u64, value: Bytes) -> Result<(), Malformed> {
-        let Content { topology, clients, messages, arrivals, timers, letters, .. } = self;
+        let Content { topology, clients, lists, messages, arrivals, letters, .. } = self;
         match kind {
             keys::ARRIVAL => arrivals.load(id, Reader::whole(value)?),
             keys::LETTER => {
                 let letter: Letter = Reader::whole(value)?;
                 require(messages.size(letter.message).is_some())?;
                 messages.retain(letter.message);
+                let list = letter.list;
                 letters.push(LetterId(id), letter);
+                if !lists.is_owned(list) {
+                    letters.abandon(list);
+                }
             }
             keys::LETTER_TURN => require(letters.turns.load(QueueId(id), Reader::whole(value)?))?,
             keys::ABANDONED => topology.abandoned.insert(ExchangeId(id), Reader::whole(value)?),
@@ -198,7 +202,7 @@ impl Content {
                 if let Purpose::Delay(_, message) = timer.purpose {
                     messages.retain(message);
                 }
-                timers.set(TimerId(id), timer);
+                self.add_timer(TimerId(id), timer);
             }
             _ => return Err(KEY),
         }

@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use quorate_protocol::layout;
 
 use super::keys;
-use super::records::{ChannelId, ExchangeId, LetterId, QueueId, Records, TimerId, Writes};
+use super::records::{ChannelId, ExchangeId, LetterId, MultiMap, QueueId, Records, TimerId, Writes};
 use crate::output::MessageId;
 
 /// What a timer is for. Each purpose has at most one timer.
@@ -30,7 +30,21 @@ pub enum Purpose {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deadline {
     After(u64),
-    At { time: u64, duration: u64 },
+    At {
+        time: u64,
+        duration: u64,
+    },
+    /// The timer of a dead letter or a delayed message waits for [room](super::room), and not for a time.
+    Stalled {
+        lacks: Resource,
+        message: MessageId,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Resource {
+    Bytes,
+    References,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,13 +57,22 @@ layout!(enum Purpose "virtual host: timer" {
     0 => Head(queue), 1 => Unused(queue), 2 => Delivery(channel, tag), 3 => Retry(letter),
     4 => Delay(exchange, message),
 });
-layout!(enum Deadline "virtual host: deadline" { 0 => After(duration), 1 => At { time, duration } });
+layout!(enum Deadline "virtual host: deadline" {
+    0 => After(duration), 1 => At { time, duration }, 2 => Stalled { lacks, message },
+});
+layout!(enum Resource "virtual host: resource" { 0 => Bytes, 1 => References });
 layout!(struct Timer { purpose, deadline });
 
 impl Deadline {
     pub fn duration(self) -> u64 {
-        let (Deadline::After(duration) | Deadline::At { duration, .. }) = self;
-        duration
+        match self {
+            Deadline::After(duration) | Deadline::At { duration, .. } => duration,
+            Deadline::Stalled { .. } => 0,
+        }
+    }
+
+    pub fn is_stalled(self) -> bool {
+        matches!(self, Deadline::Stalled { .. })
     }
 }
 
@@ -59,6 +82,7 @@ pub struct Timers {
     by_purpose: BTreeMap<Purpose, TimerId>,
     unstarted: BTreeSet<TimerId>,
     running: BTreeSet<(u64, TimerId)>,
+    stalled: MultiMap<Resource, TimerId>,
     delays: u64,
 }
 
@@ -79,6 +103,18 @@ impl Timers {
         }
     }
 
+    pub fn find(&self, purpose: Purpose) -> Option<TimerId> {
+        self.by_purpose.get(&purpose).copied()
+    }
+
+    pub fn get(&self, id: TimerId) -> Timer {
+        self.timers[id]
+    }
+
+    pub fn first_stalled(&self, resource: Resource) -> Option<TimerId> {
+        self.stalled.first(resource)
+    }
+
     pub fn deadline(&self, purpose: Purpose) -> Option<Deadline> {
         self.by_purpose.get(&purpose).map(|id| self.timers[*id].deadline)
     }
@@ -96,9 +132,10 @@ impl Timers {
     pub fn set(&mut self, id: TimerId, timer: Timer) {
         self.cancel(timer.purpose);
         match timer.deadline {
-            Deadline::After(_) => self.unstarted.insert(id),
-            Deadline::At { time, .. } => self.running.insert((time, id)),
-        };
+            Deadline::After(_) => _ = self.unstarted.insert(id),
+            Deadline::At { time, .. } => _ = self.running.insert((time, id)),
+            Deadline::Stalled { lacks, .. } => self.stalled.insert(lacks, id),
+        }
         self.delays += u64::from(matches!(timer.purpose, Purpose::Delay(..)));
         self.by_purpose.insert(timer.purpose, id);
         self.timers.insert(id, timer);
@@ -108,9 +145,10 @@ impl Timers {
         let Some(id) = self.by_purpose.remove(&purpose) else { return };
         self.delays -= u64::from(matches!(purpose, Purpose::Delay(..)));
         match self.timers.remove(id).deadline {
-            Deadline::After(_) => self.unstarted.remove(&id),
-            Deadline::At { time, .. } => self.running.remove(&(time, id)),
-        };
+            Deadline::After(_) => _ = self.unstarted.remove(&id),
+            Deadline::At { time, .. } => _ = self.running.remove(&(time, id)),
+            Deadline::Stalled { lacks, .. } => self.stalled.remove(lacks, id),
+        }
     }
 
     pub fn mark_stored(&mut self) {

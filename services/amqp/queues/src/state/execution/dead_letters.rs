@@ -5,7 +5,7 @@ use super::Execution;
 use super::publishing::Routed;
 use crate::deaths::{Death, Trail};
 use crate::drops::DropReason;
-use crate::limits::COPY_WORK_BYTES;
+use crate::limits::{CLEANUP_STEP, COPY_WORK_BYTES};
 use crate::matching::Steps;
 use crate::state::letters::Letter;
 use crate::state::records::LetterId;
@@ -17,30 +17,60 @@ const FIRST_RETRY_MS: u64 = 1_000;
 const LAST_RETRY_MS: u64 = 180_000;
 
 impl Execution<'_> {
-    /// `paused_ms` is the pause since the last attempt, or 0 for the first.
-    pub(super) fn forward(&mut self, letter: Letter, paused_ms: u64) {
-        // A purge or a deletion of its queue also ends a letter that waits for another attempt.
-        let may_wait = letter.route.is_at_least_once && self.content.lists.is_owned(letter.list);
-        let routed = match self.content.topology.queues.get(letter.queue) {
-            _ if may_wait || !letter.is_postponed => self.route_letter(&letter, may_wait),
-            Some(_) => Err(DropReason::Purged),
-            None => Err(DropReason::QueueDeleted),
-        };
-        match routed {
-            Ok(routed) => _ = self.enqueue(routed),
+    /// `waited` is the deadline that has ended. It has no duration before the first attempt.
+    pub(super) fn forward(&mut self, letter: Letter, waited: Deadline) {
+        let has_queue = self.content.lists.is_owned(letter.list);
+        if letter.is_postponed && !has_queue {
+            return self.drop_with_queue(&letter);
+        }
+        let may_wait = letter.route.is_at_least_once && has_queue;
+        let message = letter.message;
+        match self.route_letter(&letter, may_wait) {
+            Ok(routed) => {
+                match self.content.shortage(
+                    message,
+                    routed.reached.count(),
+                    waited.is_stalled(),
+                    self.quota_bytes,
+                ) {
+                    None => _ = self.enqueue(routed),
+                    Some(lacks) if has_queue => {
+                        return self.postpone(letter, Deadline::Stalled { lacks, message });
+                    }
+                    // Without a queue, nobody could see or purge the letter while it waits.
+                    Some(_) => self.content.counters.count_dropped(DropReason::Overload, 1),
+                }
+            }
             Err(reason) if may_wait && reason != DropReason::Cycle => {
-                return self.postpone(letter, paused_ms);
+                let pause_ms = waited.duration().saturating_mul(2).clamp(FIRST_RETRY_MS, LAST_RETRY_MS);
+                return self.postpone(letter, Deadline::After(pause_ms));
             }
             Err(reason) => self.content.counters.count_dropped(reason, 1),
         }
+        self.content.messages.release(message);
+    }
+
+    pub(super) fn drop_abandoned_letters(&mut self) {
+        for _ in 0..CLEANUP_STEP + self.content.messages.new_count() {
+            let Some(id) = self.content.letters.next_abandoned() else { break };
+            let letter = self.content.letters.take_postponed(id);
+            self.content.remove_timer(Purpose::Retry(id));
+            self.drop_with_queue(&letter);
+        }
+    }
+
+    /// Ends a postponed letter whose queue has been purged or deleted.
+    fn drop_with_queue(&mut self, letter: &Letter) {
+        let is_purged = self.content.topology.queues.get(letter.queue).is_some();
+        let reason = if is_purged { DropReason::Purged } else { DropReason::QueueDeleted };
+        self.content.counters.count_dropped(reason, 1);
         self.content.messages.release(letter.message);
     }
 
-    fn postpone(&mut self, letter: Letter, paused_ms: u64) {
+    fn postpone(&mut self, letter: Letter, deadline: Deadline) {
         let id = LetterId(self.content.counters.next_id());
+        self.set_timer(Purpose::Retry(id), deadline);
         self.content.letters.push(id, Letter { is_postponed: true, ..letter });
-        let pause_ms = paused_ms.saturating_mul(2).clamp(FIRST_RETRY_MS, LAST_RETRY_MS);
-        self.set_timer(Purpose::Retry(id), Deadline::After(pause_ms));
     }
 
     /// A letter that may wait goes to all its queues, or to none.
@@ -58,9 +88,9 @@ impl Execution<'_> {
         }
         let trail = Trail::new(&headers);
         reached.queues.retain(|queue| !trail.has(&self.content.topology.queues[*queue].name));
-        // The first queue takes over the letter's own reference.
-        let further = reached.count().checked_sub(1).ok_or(DropReason::Cycle)?;
-        self.check_references(further).or(Err(DropReason::Overload))?;
+        if reached.count() == 0 {
+            return Err(DropReason::Cycle);
+        }
         if may_wait
             && reached.queues.iter().any(|queue| self.refuses(*queue, 1, stored.message.body.len() as u64))
         {

@@ -7,13 +7,21 @@ use crate::limits::{CLEANUP_STEP, COPY_WORK_BYTES};
 use crate::matching::Steps;
 use crate::output::MessageId;
 use crate::state::records::ExchangeId;
-use crate::state::timers::Purpose;
+use crate::state::timers::{Deadline, Purpose};
 use crate::{delay, rules};
 
 impl Execution<'_> {
-    pub(super) fn end_delay(&mut self, exchange: ExchangeId, message: MessageId) {
+    pub(super) fn end_delay(&mut self, exchange: ExchangeId, message: MessageId, was_stalled: bool) {
         match self.route_delayed(exchange, message) {
-            Ok(routed) => _ = self.enqueue(routed),
+            Ok(routed) => {
+                if let Some(lacks) =
+                    self.content.shortage(message, routed.reached.count(), was_stalled, self.quota_bytes)
+                {
+                    return self
+                        .set_timer(Purpose::Delay(exchange, message), Deadline::Stalled { lacks, message });
+                }
+                self.enqueue(routed);
+            }
             Err(reason) => self.content.counters.count_dropped(reason, 1),
         }
         self.content.messages.release(message);
@@ -27,7 +35,7 @@ impl Execution<'_> {
                 content.topology.abandoned.remove(exchange);
                 continue;
             };
-            content.timers.cancel(Purpose::Delay(exchange, message));
+            content.remove_timer(Purpose::Delay(exchange, message));
             content.messages.release(message);
             content.counters.count_dropped(DropReason::ExchangeDeleted, 1);
         }
@@ -42,9 +50,9 @@ impl Execution<'_> {
         let reached = self
             .route(Some(exchange), &stored, &headers, &mut Steps::default())
             .or(Err(DropReason::Overload))?;
-        // The first queue takes over the timer's reference.
-        let further = reached.count().checked_sub(1).ok_or(DropReason::Unroutable)?;
-        self.check_references(further).or(Err(DropReason::Overload))?;
+        if reached.count() == 0 {
+            return Err(DropReason::Unroutable);
+        }
         let ttl_ms = rules::expiration_ms(&stored.message.properties).ok().flatten();
         Ok(Routed { stored, ttl_ms, reached })
     }

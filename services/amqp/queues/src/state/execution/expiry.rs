@@ -10,7 +10,7 @@ use crate::state::records::{QueueId, TimerId};
 use crate::state::timers::{Deadline, Purpose, Timer};
 
 impl Execution<'_> {
-    /// Each of the three parts may do the work of an entry, so that none of them starves another.
+    /// Each of the parts may do the work of an entry, so that none of them starves another.
     pub(super) fn expire(&mut self, now_ms: u64, last_id: u64) {
         self.content.counters.now_ms = now_ms;
         self.content.arrivals.set_time(last_id, now_ms);
@@ -27,6 +27,12 @@ impl Execution<'_> {
         }
         self.work = 0;
         while self.work < ENTRY_WORK
+            && let Some(timer) = self.content.next_to_resume(self.quota_bytes)
+        {
+            self.run_and_dispatch(|this| this.fire(timer));
+        }
+        self.work = 0;
+        while self.work < ENTRY_WORK
             && let Some(timer) = self.content.timers.next_due(now_ms)
         {
             self.run_and_dispatch(|this| this.fire(timer));
@@ -35,12 +41,13 @@ impl Execution<'_> {
         while self.work < ENTRY_WORK
             && let Some(letter) = self.content.letters.pop(self.content.counters.next_id())
         {
-            self.run_and_dispatch(|this| this.forward(letter, 0));
+            self.run_and_dispatch(|this| this.forward(letter, Deadline::After(0)));
         }
     }
 
     pub(super) fn set_timer(&mut self, purpose: Purpose, deadline: Deadline) {
-        self.content.timers.set(TimerId(self.content.counters.next_id()), Timer { purpose, deadline });
+        let id = TimerId(self.content.counters.next_id());
+        self.content.add_timer(id, Timer { purpose, deadline });
     }
 
     /// Notes a use of a queue. Its `x-expires` begins anew, and runs only while it has no consumer.
@@ -54,7 +61,7 @@ impl Execution<'_> {
     }
 
     fn fire(&mut self, Timer { purpose, deadline }: Timer) {
-        self.content.timers.cancel(purpose);
+        self.content.remove_timer(purpose);
         match purpose {
             Purpose::Head(queue) => self.to_dispatch.push_back(queue),
             Purpose::Unused(queue) => self.remove_queue(queue),
@@ -62,10 +69,10 @@ impl Execution<'_> {
                 let Channel { connection, number, .. } = self.content.clients.channels[channel];
                 self.raise(connection, number, timed_out(number, deadline.duration()));
             }
-            Purpose::Delay(exchange, message) => self.end_delay(exchange, message),
+            Purpose::Delay(exchange, message) => self.end_delay(exchange, message, deadline.is_stalled()),
             Purpose::Retry(letter) => {
                 let letter = self.content.letters.take_postponed(letter);
-                self.forward(letter, deadline.duration());
+                self.forward(letter, deadline);
             }
         }
     }

@@ -136,6 +136,7 @@ impl Execution<'_> {
         let empty = ListId(self.content.counters.next_id());
         let purged = core::mem::replace(&mut self.content.topology.queues[id].ready, empty);
         self.content.lists.replace(purged, empty);
+        self.content.letters.abandon(purged);
         self.content.timers.cancel(Purpose::Head(id));
         self.content.counters.count_dropped(DropReason::Purged, message_count.into());
         self.answer_unless(purge.no_wait, channel, QueuePurgeOk { message_count });
@@ -175,5 +176,6 @@ impl Execution<'_> {
         self.content.timers.cancel(Purpose::Unused(id));
         let queue = self.content.topology.remove_queue(id);
         self.content.lists.orphan(queue.ready);
+        self.content.letters.abandon(queue.ready);
     }
 }

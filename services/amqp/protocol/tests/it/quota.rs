@@ -1,0 +1,117 @@
+//! Dead letters and delayed messages in a virtual host that has reached its quota.
+
+use quorate_amqp_wire::Properties;
+use quorate_amqp_wire::Value::I32;
+use quorate_amqp_wire::method::*;
+use quorate_queues::limits::MIN_HEADROOM_BYTES;
+use quorate_queues::{DropReason, Usage};
+
+use crate::client::{
+    bind, declare, declare_delaying, declare_with, declare_with_dead_letters, get, message, reject, short,
+    table, to,
+};
+use crate::cluster::Cluster;
+
+const MIB: usize = 1 << 20;
+
+fn usage(cluster: &Cluster) -> Usage {
+    cluster.members[0].state.usage()
+}
+
+fn fan_out(cluster: &mut Cluster, client: usize, properties: &Properties, body: &[u8]) {
+    cluster.exchange(client, &message(1, to("amq.fanout", ""), properties, body));
+}
+
+fn assert_idle(cluster: &mut Cluster) {
+    cluster.run_for(4);
+    let entries = cluster.log.len();
+    cluster.run_for(10);
+    assert_eq!(cluster.log.len(), entries, "the leader proposes entries that can do nothing");
+    cluster.check_replicas();
+}
+
+/// The queue `ballast` fills the virtual host. `q` and `other` are bound to `amq.fanout`.
+fn full() -> (Cluster, usize) {
+    let (mut cluster, client) = Cluster::with_queues(
+        ["ballast", "other", "dead"].map(declare).into_iter().chain([declare_with_dead_letters(
+            "q",
+            "dead",
+            &[],
+        )]),
+    );
+    ["q", "other"].into_iter().for_each(|queue| _ = cluster.call(client, bind(queue, "amq.fanout", "")));
+    cluster.publish(client, "ballast", [vec![0; MIN_HEADROOM_BYTES as usize]]);
+    cluster.set_quota(0);
+    (cluster, client)
+}
+
+#[test]
+fn dead_letters_that_multiply_stop_above_the_quota_and_end_with_their_queues() {
+    let names = ["a", "b", "c", "d", "e"];
+    let rules = [("x-message-ttl", I32(0)), ("x-dead-letter-exchange", "amq.fanout".into())];
+    let (mut cluster, client) = Cluster::with_queues(names.map(|name| declare_with(name, rules)));
+    names.into_iter().for_each(|queue| _ = cluster.call(client, bind(queue, "amq.fanout", "")));
+    cluster.set_quota(MIB as u64);
+    cluster.send(client, &message(1, to("amq.fanout", ""), &Properties::default(), &vec![0; MIB]));
+    while cluster.run_once() {
+        assert!(usage(&cluster).message_bytes < MIN_HEADROOM_BYTES + 3 * MIB as u64);
+    }
+    assert_idle(&mut cluster);
+    for queue in names {
+        cluster.call(client, QueueDelete { queue: short(queue), ..Default::default() });
+    }
+    cluster.run_for(1);
+    assert_eq!(usage(&cluster), Usage::default());
+}
+
+#[test]
+fn a_virtual_host_that_is_full_of_shared_dead_letters_drains_without_loss() {
+    let sources = ["a", "b", "c"];
+    let expiring =
+        sources.map(|name| declare_with_dead_letters(name, "dead", &[("x-message-ttl", I32(500))]));
+    let (mut cluster, client) = Cluster::with_queues(expiring.into_iter().chain([declare("dead")]));
+    sources.into_iter().for_each(|queue| _ = cluster.call(client, bind(queue, "amq.fanout", "")));
+    cluster.set_quota(8 * MIB as u64);
+    (0..4).for_each(|_| fan_out(&mut cluster, client, &Properties::default(), &vec![0; 3 * MIB]));
+    assert_idle(&mut cluster);
+    assert!(cluster.depth(client, "dead") < 12);
+    let taken: usize = (0..4).map(|_| cluster.take_all(client, "dead").len()).sum();
+    cluster.run_for(1);
+    assert_eq!((taken, usage(&cluster)), (12, Usage::default()));
+}
+
+#[test]
+fn a_dead_letter_that_only_moves_goes_on_and_a_copy_waits_until_it_is_one() {
+    let (mut cluster, client) = full();
+    fan_out(&mut cluster, client, &Properties::default(), b"shared");
+    cluster.publish(client, "q", ["own"]);
+    for tag in [1, 2] {
+        cluster.call(client, get("q"));
+        cluster.call(client, reject(tag, false));
+    }
+    assert_idle(&mut cluster);
+    assert_eq!(cluster.take_bodies(client, "dead"), ["own"]);
+    assert_eq!(cluster.take_bodies(client, "other"), ["shared"]);
+    cluster.run_for(1);
+    assert_eq!(cluster.take_bodies(client, "dead"), ["shared"]);
+}
+
+#[test]
+fn copies_of_delayed_messages_wait_in_order_for_room_or_end_with_their_exchange() {
+    let (mut cluster, client) = full();
+    for exchange in ["kept", "deleted"] {
+        cluster.call(client, declare_delaying(exchange, "fanout"));
+        cluster.call(client, bind("dead", exchange, ""));
+        let (source, destination) = (short("amq.fanout"), short(exchange));
+        cluster.call(client, ExchangeBind { source, destination, ..Default::default() });
+    }
+    let delayed = Properties::default().with_headers(&table([("x-delay", I32(500))]));
+    [b"1", b"2"].into_iter().for_each(|body| fan_out(&mut cluster, client, &delayed, body));
+    assert_idle(&mut cluster);
+    assert_eq!(cluster.depth(client, "dead"), 0);
+    cluster.call(client, ExchangeDelete { exchange: short("deleted"), ..Default::default() });
+    cluster.check_replicas();
+    cluster.set_quota(MIB as u64);
+    assert_eq!(cluster.take_bodies(client, "dead"), ["1", "2"]);
+    assert_eq!(cluster.members[0].state.dropped(DropReason::ExchangeDeleted), 2);
+}
