@@ -29,7 +29,10 @@ pub enum Entry {
     /// by then gets this time as its start, so nothing expires early because the entry was slow.
     ///
     /// `quota_bytes` is a setting outside the state, so all replicas follow the leader's view of it.
-    Expire { now_ms: u64, last_id: u64, quota_bytes: u64 },
+    ///
+    /// `leading_since_ms` is the first time that this leader has read. Clients may have been unable to act
+    /// before it, so `x-expires` and `x-consumer-timeout` run from then at the earliest.
+    Expire { now_ms: u64, last_id: u64, quota_bytes: u64, leading_since_ms: u64 },
     /// A step of a restore, with the member that has proposed it and that member's number for the request.
     Import { member: u64, request: u64, step: ImportStep },
 }
@@ -157,8 +160,8 @@ impl Encode for Entry {
         match self {
             Entry::Feed(entry) => entry.encode(out),
             Entry::Continue => out.u8(CONTINUE_TAG),
-            Entry::Expire { now_ms, last_id, quota_bytes } => {
-                (EXPIRE_TAG, (now_ms, (last_id, quota_bytes))).encode(out)
+            Entry::Expire { now_ms, last_id, quota_bytes, leading_since_ms } => {
+                (EXPIRE_TAG, (now_ms, (last_id, (quota_bytes, leading_since_ms)))).encode(out)
             }
             Entry::Import { member, request, step } => (IMPORT_TAG, (member, (request, step))).encode(out),
         }
@@ -171,7 +174,12 @@ impl Decode for Entry {
             Some(CONTINUE_TAG) => input.u8().map(|_| Entry::Continue),
             Some(EXPIRE_TAG) => {
                 input.u8()?;
-                Ok(Entry::Expire { now_ms: input.u64()?, last_id: input.u64()?, quota_bytes: input.u64()? })
+                Ok(Entry::Expire {
+                    now_ms: input.u64()?,
+                    last_id: input.u64()?,
+                    quota_bytes: input.u64()?,
+                    leading_since_ms: input.u64()?,
+                })
             }
             Some(IMPORT_TAG) => {
                 let (_, (member, (request, step))): (u8, _) = Decode::decode(input)?;

@@ -34,6 +34,8 @@ struct Leader {
     is_continuing: bool,
     /// The same for an [`Entry::Expire`].
     is_expiring: bool,
+    /// The earliest time that this leader has read.
+    since_ms: Option<u64>,
 }
 
 impl Leader {
@@ -77,17 +79,17 @@ impl<S: Storage> VirtualHostKind<S> {
         let Some(leader) = &mut self.leader else { return };
         // The clock reads 0 until the member has learned the time of a majority.
         let now_ms = context.now.wall_us / 1_000;
-        let quota_bytes = self.quota_bytes;
-        if !leader.is_expiring
-            && now_ms != 0
-            && (state.is_due(now_ms, quota_bytes) || is_tick && state.needs_time(now_ms))
-        {
-            leader.is_expiring = true;
-            context.proposals.push(Writer::whole(&Entry::Expire {
-                now_ms,
-                last_id: state.last_id(),
-                quota_bytes,
-            }));
+        if now_ms != 0 {
+            let leading_since_ms = leader.since_ms.map_or(now_ms, |since_ms| since_ms.min(now_ms));
+            leader.since_ms = Some(leading_since_ms);
+            let quota_bytes = self.quota_bytes;
+            if !leader.is_expiring
+                && (state.is_due(now_ms, quota_bytes) || is_tick && state.needs_time(now_ms))
+            {
+                leader.is_expiring = true;
+                let entry = Entry::Expire { now_ms, last_id: state.last_id(), quota_bytes, leading_since_ms };
+                context.proposals.push(Writer::whole(&entry));
+            }
         }
         if !leader.is_continuing && state.has_pending_work() {
             leader.is_continuing = true;
@@ -134,6 +136,7 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
             monitor: Monitor::new(self.feed_timeout_ticks),
             is_continuing: false,
             is_expiring: false,
+            since_ms: None,
         };
         self.leader = context.is_established.then_some(leader);
         self.propose(state, true, context);

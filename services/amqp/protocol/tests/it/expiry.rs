@@ -170,3 +170,27 @@ fn a_delivery_that_is_held_too_long_closes_its_channel() {
         assert_eq!(names(&cluster.call(other, get("q"))), ["basic.get_empty"]);
     }
 }
+
+#[test]
+fn an_outage_counts_neither_as_disuse_of_a_queue_nor_against_a_consumer() {
+    let (mut cluster, client) = Cluster::with_queues([
+        declare_with("unused", [("x-expires", I32(2_000))]),
+        declare_with("q", [("x-consumer-timeout", I32(2_000))]),
+    ]);
+    cluster.publish(client, "q", ["m"]);
+    cluster.call(client, get("q"));
+    cluster.run_for(2);
+    // The new leader learns the time only later, and its first entry is lost.
+    cluster.wall_ms = 0;
+    cluster.elect(0);
+    cluster.run_for(1);
+    cluster.wall_ms = START_MS + 60_000;
+    cluster.tick(|_| true);
+    let lost = std::mem::take(&mut cluster.proposals);
+    cluster.step(0, quorate_group::machine::Input::Dropped(lost));
+    cluster.run_for(3);
+    cluster.check_replicas();
+    assert_eq!((cluster.members[0].state.census().queues, cluster.received(client)), (2, vec![]));
+    cluster.run_for(1);
+    assert_eq!((cluster.members[0].state.census().queues, error(&cluster.received(client)).0), (1, 406));
+}

@@ -102,9 +102,9 @@ impl<'a> Execution<'a> {
                 self.resume();
                 None
             }
-            Entry::Expire { now_ms, last_id, quota_bytes } => {
+            Entry::Expire { now_ms, last_id, quota_bytes, leading_since_ms } => {
                 self.quota_bytes = quota_bytes;
-                self.expire(now_ms, last_id);
+                self.expire(now_ms, last_id, leading_since_ms);
                 None
             }
             Entry::Import { .. } => return None,

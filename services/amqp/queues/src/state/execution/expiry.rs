@@ -11,7 +11,7 @@ use crate::state::timers::{Deadline, Purpose, Timer};
 
 impl Execution<'_> {
     /// Each of the parts may do the work of an entry, so that none of them starves another.
-    pub(super) fn expire(&mut self, now_ms: u64, last_id: u64) {
+    pub(super) fn expire(&mut self, now_ms: u64, last_id: u64, leading_since_ms: u64) {
         self.content.counters.now_ms = now_ms;
         self.content.arrivals.set_time(last_id, now_ms);
         while self.work < ENTRY_WORK
@@ -35,7 +35,7 @@ impl Execution<'_> {
         while self.work < ENTRY_WORK
             && let Some(timer) = self.content.timers.next_due(now_ms)
         {
-            self.run_and_dispatch(|this| this.fire(timer));
+            self.run_and_dispatch(|this| this.fire_or_extend(timer, leading_since_ms));
         }
         self.work = 0;
         while self.work < ENTRY_WORK
@@ -57,6 +57,19 @@ impl Execution<'_> {
             self.set_timer(Purpose::Unused(queue), Deadline::After(expires_ms));
         } else {
             self.content.timers.cancel(Purpose::Unused(queue));
+        }
+    }
+
+    /// A timer that waits for a client must have run for its whole duration under the present leader.
+    fn fire_or_extend(&mut self, timer: Timer, leading_since_ms: u64) {
+        let duration = timer.deadline.duration();
+        let time = leading_since_ms.saturating_add(duration);
+        if matches!(timer.purpose, Purpose::Unused(_) | Purpose::Delivery(..))
+            && time > self.content.counters.now_ms
+        {
+            self.set_timer(timer.purpose, Deadline::At { time, duration });
+        } else {
+            self.fire(timer);
         }
     }
 
