@@ -37,7 +37,7 @@ pub struct QueueRules {
     pub message_ttl_ms: Option<u64>,
     /// The queue is deleted when it has been unused for this long.
     pub expires_ms: Option<u64>,
-    /// Both limits count only ready messages, and only their bodies.
+    /// Both limits count ready messages but no unacknowledged ones, and only their bodies.
     pub max_length: Option<u64>,
     pub max_bytes: Option<u64>,
     pub overflow: Overflow,

@@ -1,11 +1,12 @@
 //! What dead letters promise beyond RabbitMQ's answers, and the counters of dropped messages.
 
+use quorate_amqp_wire::Method;
 use quorate_amqp_wire::Value::{self, I32};
 use quorate_amqp_wire::method::*;
 use quorate_queues::limits::{COPY_WORK_BYTES, ENTRY_WORK, MAX_DEATHS};
 use quorate_queues::{DropReason, Usage};
 
-use crate::client::{declare, declare_with, declare_with_dead_letters, get, method, reject, short};
+use crate::client::{declare, declare_with, declare_with_dead_letters, error, get, method, reject, short};
 use crate::cluster::{Cluster, START_MS};
 
 const NO_ROOM: (&str, Value) = ("x-max-length", I32(0));
@@ -129,4 +130,29 @@ fn a_purge_ends_the_dead_letters_that_wait() {
         (dropped(&cluster), cluster.members[0].state.usage()),
         (vec![("purged", 1)], Usage::default())
     );
+}
+
+#[test]
+fn dead_letters_that_wait_count_for_their_queue_and_end_with_it_at_once() {
+    let purge = Method::from(QueuePurge { queue: short("q"), ..Default::default() });
+    let delete = QueueDelete { queue: short("q"), ..Default::default() };
+    for (limit, end, reason) in [
+        (("x-max-length", I32(3)), purge, "purged"),
+        (("x-max-length-bytes", I32(6)), delete.clone().into(), "queue_deleted"),
+    ] {
+        let rules =
+            [limit, AT_LEAST_ONCE, ("x-overflow", "reject-publish".into()), ("x-message-ttl", I32(0))];
+        let (mut cluster, client) = Cluster::with_queues([declare_with_dead_letters("q", "absent", &rules)]);
+        (0..5).for_each(|_| cluster.publish(client, "q", ["mm"]));
+        cluster.run_for(40);
+        assert_eq!(dropped(&cluster), [("maxlen", 2)]);
+        let summary = cluster.members[0].state.queues("q").next().unwrap();
+        assert_eq!((summary.ready, summary.unacknowledged), (0, 3));
+        let other = cluster.connect(0);
+        let refused = cluster.call(other, QueueDelete { if_empty: true, ..delete.clone() });
+        assert!(error(&refused).1.ends_with("not empty"));
+        cluster.call(client, end);
+        assert_eq!(dropped(&cluster), [("maxlen", 2), (reason, 3)]);
+        assert_eq!(cluster.members[0].state.usage(), Usage::default());
+    }
 }

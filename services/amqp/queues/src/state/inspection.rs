@@ -22,6 +22,7 @@ pub struct Census {
 pub struct QueueSummary {
     pub name: ShortString,
     pub ready: u64,
+    /// Includes the dead letters that wait for another attempt or for room.
     pub unacknowledged: u64,
     pub consumers: u64,
     pub arguments: Table,
@@ -68,7 +69,8 @@ impl<S: Storage> VirtualHost<S> {
             QueueSummary {
                 name: queue.name.clone(),
                 ready: self.content.lists.count(queue.ready) as u64,
-                unacknowledged: unacknowledged.get(&id).copied().unwrap_or(0),
+                unacknowledged: unacknowledged.get(&id).copied().unwrap_or(0)
+                    + self.content.letters.postponed_count(queue.ready),
                 consumers: self.content.clients.consumers_by_queue().count(id) as u64,
                 arguments: queue.arguments.clone(),
                 is_durable: queue.is_durable,

@@ -3,7 +3,7 @@
 //! The leader's next entry routes them: it has the time for their headers, and can bound the work of copying
 //! them. The letters of one queue keep their order, and the queues take turns.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use quorate_amqp_wire::ShortString;
 use quorate_protocol::layout;
@@ -19,6 +19,7 @@ use crate::rules::DeadLetterRoute;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Letter {
     pub message: MessageId,
+    pub body_bytes: u32,
     pub queue: QueueId,
     pub queue_name: ShortString,
     /// The queue's list of ready messages, which a purge or a deletion ends.
@@ -29,13 +30,14 @@ pub struct Letter {
     pub is_postponed: bool,
 }
 
-layout!(struct Letter { message, queue, queue_name, list, reason, route, is_postponed });
+layout!(struct Letter { message, body_bytes, queue, queue_name, list, reason, route, is_postponed });
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Letters {
     letters: Records<LetterId, Letter>,
     pub turns: Turns<QueueId, LetterId>,
     postponed: MultiMap<ListId, LetterId>,
+    postponed_body_bytes: BTreeMap<ListId, u64>,
     /// The lists that have ended, and whose postponed letters await cleanup.
     abandoned: BTreeSet<ListId>,
 }
@@ -49,6 +51,14 @@ impl Letters {
         self.letters.get(id).is_some_and(|letter| letter.is_postponed)
     }
 
+    pub fn postponed_count(&self, list: ListId) -> u64 {
+        self.postponed.count(list) as u64
+    }
+
+    pub fn postponed_body_bytes(&self, list: ListId) -> u64 {
+        self.postponed_body_bytes.get(&list).copied().unwrap_or(0)
+    }
+
     /// Returns the queue whose letter is next.
     pub fn next(&self) -> Option<QueueId> {
         self.turns.next()
@@ -57,6 +67,7 @@ impl Letters {
     pub fn push(&mut self, id: LetterId, letter: Letter) {
         if letter.is_postponed {
             self.postponed.insert(letter.list, id);
+            *self.postponed_body_bytes.entry(letter.list).or_default() += u64::from(letter.body_bytes);
         } else {
             self.turns.push(letter.queue, id);
         }
@@ -74,7 +85,9 @@ impl Letters {
     pub fn take_postponed(&mut self, id: LetterId) -> Letter {
         let letter = self.letters.remove(id);
         self.postponed.remove(letter.list, id);
+        *self.postponed_body_bytes.entry(letter.list).or_default() -= u64::from(letter.body_bytes);
         if self.postponed.count(letter.list) == 0 {
+            self.postponed_body_bytes.remove(&letter.list);
             self.abandoned.remove(&letter.list);
         }
         letter

@@ -63,14 +63,14 @@ impl Execution<'_> {
 
     /// Ends a reference that has been taken from its list.
     pub(super) fn discard(&mut self, reference: Reference, reason: DropReason) {
-        self.dead_letter_or_drop(reference.queue, reference.message, reason);
+        self.dead_letter_or_drop(reference.queue, reference.message, reference.body_bytes, reason);
         self.content.release(&reference);
     }
 
     /// Ends a message for which a queue has no room.
-    pub(super) fn refuse(&mut self, queue: QueueId, message: MessageId) {
+    pub(super) fn refuse(&mut self, queue: QueueId, message: MessageId, body_bytes: u32) {
         if self.content.topology.queues[queue].rules.overflow == Overflow::RejectPublishDlx {
-            self.dead_letter_or_drop(queue, message, DropReason::MaxLength);
+            self.dead_letter_or_drop(queue, message, body_bytes, DropReason::MaxLength);
         } else {
             self.content.counters.count_dropped(DropReason::MaxLength, 1);
         }
@@ -85,15 +85,29 @@ impl Execution<'_> {
         (self.content.arrivals.deadline(head)? <= self.content.counters.now_ms).then_some(DropReason::Expired)
     }
 
-    fn dead_letter_or_drop(&mut self, queue: QueueId, message: MessageId, reason: DropReason) {
+    fn dead_letter_or_drop(
+        &mut self,
+        queue: QueueId,
+        message: MessageId,
+        body_bytes: u32,
+        reason: DropReason,
+    ) {
         let content = &mut *self.content;
         let record = content.topology.queues.get(queue);
         let Some((record, route)) = record.and_then(|it| Some((it, it.rules.dead_letters.clone()?))) else {
             return content.counters.count_dropped(reason, 1);
         };
         let queue_name = record.name.clone();
-        let letter =
-            Letter { message, queue, queue_name, list: record.ready, reason, route, is_postponed: false };
+        let letter = Letter {
+            message,
+            body_bytes,
+            queue,
+            queue_name,
+            list: record.ready,
+            reason,
+            route,
+            is_postponed: false,
+        };
         *content.counters.dead_lettered.entry(reason).or_default() += 1;
         content.messages.retain(message);
         content.letters.push(LetterId(content.counters.next_id()), letter);

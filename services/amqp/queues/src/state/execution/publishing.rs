@@ -102,9 +102,18 @@ impl Execution<'_> {
     }
 
     /// Returns true if a queue refuses further messages whose bodies have this total size.
-    pub(super) fn refuses(&self, queue: QueueId, messages: u64, body_bytes: u64) -> bool {
-        self.content.topology.queues[queue].rules.overflow != Overflow::DropHead
-            && self.would_overflow(queue, messages, body_bytes)
+    ///
+    /// Its postponed dead letters take room, too. They cannot with `drop-head`, where each message that gave
+    /// way to them would become one more.
+    pub(super) fn refuses(&self, id: QueueId, messages: u64, body_bytes: u64) -> bool {
+        let queue = &self.content.topology.queues[id];
+        let letters = &self.content.letters;
+        queue.rules.overflow != Overflow::DropHead
+            && self.would_overflow(
+                id,
+                messages + letters.postponed_count(queue.ready),
+                body_bytes + letters.postponed_body_bytes(queue.ready),
+            )
     }
 
     /// Returns false if a queue has refused the message.
@@ -162,7 +171,7 @@ impl Execution<'_> {
         for queue in reached.queues {
             if self.refuses(queue, 1, body_bytes.into()) {
                 is_taken = false;
-                self.refuse(queue, message);
+                self.refuse(queue, message, body_bytes);
                 continue;
             }
             let record = &self.content.topology.queues[queue];

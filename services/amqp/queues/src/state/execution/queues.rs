@@ -54,6 +54,14 @@ impl Execution<'_> {
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
+    /// Returns true if deleting the queue could lose dead letters that it would otherwise keep.
+    fn keeps_dead_letters(&self, id: QueueId) -> bool {
+        let queue = &self.content.topology.queues[id];
+        let letters = &self.content.letters;
+        let is_at_least_once = queue.rules.dead_letters.as_ref().is_some_and(|route| route.is_at_least_once);
+        letters.postponed_count(queue.ready) != 0 || is_at_least_once && letters.turns.has(id)
+    }
+
     fn consumer_count(&self, queue: QueueId) -> u32 {
         u32::try_from(self.content.clients.consumers_by_queue().count(queue)).unwrap_or(u32::MAX)
     }
@@ -150,7 +158,7 @@ impl Execution<'_> {
             let id = self.find_queue(channel, &name)?;
             let subject = self.subject("queue", &name);
             message_count = self.ready_count(id);
-            if delete.if_empty && message_count != 0 {
+            if delete.if_empty && (message_count != 0 || self.keeps_dead_letters(id)) {
                 return Err(precondition_failed(format_args!("{subject} not empty")));
             }
             if delete.if_unused && self.consumer_count(id) != 0 {
