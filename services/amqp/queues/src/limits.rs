@@ -6,6 +6,10 @@ use quorate_amqp_wire::{Exception, ReplyCode};
 /// socket. This also holds for consumers without a prefetch or without acknowledgements.
 pub const CREDIT_BYTES: u64 = 1 << 20;
 
+/// Replaces [`CREDIT_BYTES`] for a delivery without which a TTL of 0 or a length limit would cost a message.
+/// Credit returns only through the log, so even a consumer that keeps up lacks it during a burst.
+pub const OVERDRAFT_BYTES: u64 = 16 << 20;
+
 /// What a delivery takes of the credit besides its message. So empty messages are bounded, too.
 pub const DELIVERY_OVERHEAD_BYTES: u64 = 256;
 

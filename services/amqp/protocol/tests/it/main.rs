@@ -11,6 +11,7 @@ mod differential;
 mod expiry;
 mod failover;
 mod handshake;
+mod overdraft;
 mod overload;
 mod queues;
 mod quota;

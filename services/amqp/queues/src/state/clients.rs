@@ -14,7 +14,7 @@ use quorate_protocol::{NodeId, layout};
 use super::keys;
 use super::records::{ChannelId, ConnectionId, ConsumerId, ListId, MultiMap, QueueId, Records, Writes};
 use crate::command::short;
-use crate::limits::{CREDIT_BYTES, UNACKNOWLEDGED};
+use crate::limits::{CREDIT_BYTES, OVERDRAFT_BYTES, UNACKNOWLEDGED};
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Connection {
@@ -77,7 +77,7 @@ layout!(struct Consumer {
 });
 
 layout!(enum Obstacle "virtual host: obstacle" {
-    0 => Consumer(id), 1 => Channel(id), 2 => Connection(id), 3 => Standby(id),
+    0 => Consumer(id), 1 => Channel(id), 2 => Connection(id), 3 => Standby(id), 4 => Overdraft(id),
 });
 
 /// Why a consumer cannot take a message: whose credit or prefetch is used up.
@@ -86,6 +86,8 @@ pub enum Obstacle {
     Consumer(ConsumerId),
     Channel(ChannelId),
     Connection(ConnectionId),
+    /// The connection has also used up its [overdraft](OVERDRAFT_BYTES).
+    Overdraft(ConnectionId),
     /// Another consumer is the queue's single active one.
     Standby(QueueId),
 }
@@ -105,6 +107,8 @@ pub struct Clients {
     consumers_by_queue: MultiMap<QueueId, ConsumerId>,
     rotations: MultiMap<QueueId, Rank>,
     standby: MultiMap<QueueId, Rank>,
+    /// The consumers that are suspended by [`Obstacle::Connection`].
+    without_credit: MultiMap<QueueId, Rank>,
     suspended: MultiMap<Obstacle, (u64, ConsumerId)>,
 }
 
@@ -157,6 +161,10 @@ impl Clients {
         self.standby.first(queue).map(|(_, _, id)| id)
     }
 
+    pub fn next_without_credit(&self, queue: QueueId) -> Option<ConsumerId> {
+        self.without_credit.first(queue).map(|(_, _, id)| id)
+    }
+
     pub fn is_exhausted(&self, obstacle: Obstacle) -> bool {
         let is_reached = |prefetch: u16, prefetched: u64| prefetch != 0 && prefetched >= prefetch.into();
         match obstacle {
@@ -166,16 +174,19 @@ impl Clients {
                 is_reached(prefetch, prefetched) || prefetched >= UNACKNOWLEDGED.max
             }
             Obstacle::Connection(id) => self.connections[id].unwritten_bytes >= CREDIT_BYTES,
+            Obstacle::Overdraft(id) => self.connections[id].unwritten_bytes >= OVERDRAFT_BYTES,
             Obstacle::Standby(_) => true,
         }
     }
 
     /// Returns what keeps a consumer from taking a message. A shared obstacle goes before the consumer's own,
     /// so that the consumer waits in line with the others.
-    pub fn obstacle(&self, id: ConsumerId) -> Option<Obstacle> {
+    ///
+    /// `credit` is [`Obstacle::Connection`] or [`Obstacle::Overdraft`].
+    pub fn obstacle(&self, id: ConsumerId, credit: fn(ConnectionId) -> Obstacle) -> Option<Obstacle> {
         let channel = self.consumers[id].channel;
         let connection = self.channels[channel].connection;
-        let all = [Obstacle::Connection(connection), Obstacle::Channel(channel), Obstacle::Consumer(id)];
+        let all = [credit(connection), Obstacle::Channel(channel), Obstacle::Consumer(id)];
         all.into_iter().find(|obstacle| self.is_exhausted(*obstacle))
     }
 
@@ -246,6 +257,9 @@ impl Clients {
             Some(Obstacle::Standby(queue)) => self.standby.insert(queue, rank),
             Some(obstacle) => self.suspended.insert(obstacle, (consumer.turn, id)),
         }
+        if let Some(Obstacle::Connection(_)) = consumer.suspended_by {
+            self.without_credit.insert(consumer.queue, rank);
+        }
     }
 
     fn unindex_turn(&mut self, id: ConsumerId) {
@@ -255,6 +269,9 @@ impl Clients {
             None => self.rotations.remove(consumer.queue, rank),
             Some(Obstacle::Standby(queue)) => self.standby.remove(queue, rank),
             Some(obstacle) => self.suspended.remove(obstacle, (consumer.turn, id)),
+        }
+        if let Some(Obstacle::Connection(_)) = consumer.suspended_by {
+            self.without_credit.remove(consumer.queue, rank);
         }
     }
 

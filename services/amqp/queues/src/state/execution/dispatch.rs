@@ -30,7 +30,32 @@ impl Execution<'_> {
     /// Gives the first message of a queue to the next consumer that can take it. Returns false if none can.
     pub(super) fn offer_head(&mut self, queue: QueueId) -> bool {
         while let Some(consumer) = self.content.clients.next_consumer(queue) {
-            if self.take_turn(consumer) {
+            if self.take_turn(consumer, Obstacle::Connection) {
+                self.give_head(consumer);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Delivers from a queue, if necessary on [overdraft](crate::limits::OVERDRAFT_BYTES), for as long as the
+    /// arrival of a message would otherwise cause a loss.
+    pub(super) fn avert_loss(
+        &mut self,
+        queue: QueueId,
+        arriving: MessageId,
+        is_at_risk: impl Fn(&Self) -> bool,
+    ) {
+        while is_at_risk(self)
+            && let Some(head) = self.content.lists.first(self.content.topology.queues[queue].ready)
+            && (head.message == arriving || !self.has_expired(head))
+            && (self.offer_head(queue) || self.offer_head_on_overdraft(queue))
+        {}
+    }
+
+    fn offer_head_on_overdraft(&mut self, queue: QueueId) -> bool {
+        while let Some(consumer) = self.content.clients.next_without_credit(queue) {
+            if self.take_turn(consumer, Obstacle::Overdraft) {
                 self.give_head(consumer);
                 return true;
             }
@@ -40,7 +65,7 @@ impl Execution<'_> {
 
     /// A consumer that has waited goes before the others of its priority.
     fn offer_after_wait(&mut self, id: ConsumerId) {
-        if !self.take_turn(id) {
+        if !self.take_turn(id, Obstacle::Connection) {
             return;
         }
         let clients = &self.content.clients;
@@ -56,10 +81,10 @@ impl Execution<'_> {
 
     /// Returns true if a consumer can take a message, and makes it the last of its rotation. Otherwise it is
     /// suspended.
-    fn take_turn(&mut self, id: ConsumerId) -> bool {
+    fn take_turn(&mut self, id: ConsumerId, credit: fn(ConnectionId) -> Obstacle) -> bool {
         self.work += 1;
         let content = &mut *self.content;
-        let obstacle = content.clients.obstacle(id);
+        let obstacle = content.clients.obstacle(id, credit);
         match obstacle {
             Some(obstacle) => content.clients.suspend(id, obstacle),
             None => content.clients.rotate(id, content.counters.next_id()),
@@ -127,7 +152,7 @@ impl Execution<'_> {
             self.content.release(&reference);
             self.work += 1;
         }
-        self.to_wake.push(Obstacle::Connection(id));
+        self.to_wake.extend([Obstacle::Overdraft(id), Obstacle::Connection(id)]);
     }
 
     /// Returns a consumer to its rotation if its own prefetch has suspended it, and has room now.

@@ -82,7 +82,11 @@ impl Execution<'_> {
         if queue.rules.overflow == Overflow::DropHead && self.would_overflow(id, 0, 0) {
             return Some(DropReason::MaxLength);
         }
-        (self.content.arrivals.deadline(head)? <= self.content.counters.now_ms).then_some(DropReason::Expired)
+        self.has_expired(head).then_some(DropReason::Expired)
+    }
+
+    pub(super) fn has_expired(&self, reference: &Reference) -> bool {
+        self.content.arrivals.deadline(reference).is_some_and(|time| time <= self.content.counters.now_ms)
     }
 
     fn dead_letter_or_drop(

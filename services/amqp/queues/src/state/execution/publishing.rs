@@ -169,7 +169,9 @@ impl Execution<'_> {
         }
         let mut is_taken = true;
         for queue in reached.queues {
-            if self.refuses(queue, 1, body_bytes.into()) {
+            let is_refused = |this: &Self| this.refuses(queue, 1, body_bytes.into());
+            self.avert_loss(queue, message, is_refused);
+            if is_refused(self) {
                 is_taken = false;
                 self.refuse(queue, message, body_bytes);
                 continue;
@@ -199,6 +201,10 @@ impl Execution<'_> {
         self.content.lists.insert(ready, reference.position, reference);
         // A message that a consumer takes at once has not waited, so neither a TTL of 0 nor a limit applies.
         if may_be_dropped && !(self.content.lists.count(ready) == 1 && self.offer_head(reference.queue)) {
+            self.avert_loss(reference.queue, reference.message, |this| {
+                this.would_overflow(reference.queue, 0, 0)
+                    || reference.ttl_ms == Some(0) && this.content.lists.has(ready, reference.position)
+            });
             self.trim(reference.queue);
         }
         self.to_dispatch.push_back(reference.queue);
