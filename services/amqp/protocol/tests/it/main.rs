@@ -8,6 +8,7 @@ mod connections;
 mod dead_letters;
 mod delays;
 mod differential;
+mod direct_replies;
 mod expiry;
 mod failover;
 mod handshake;

@@ -184,10 +184,12 @@ impl Clients {
     ///
     /// `credit` is [`Obstacle::Connection`] or [`Obstacle::Overdraft`].
     pub fn obstacle(&self, id: ConsumerId, credit: fn(ConnectionId) -> Obstacle) -> Option<Obstacle> {
-        let channel = self.consumers[id].channel;
-        let connection = self.channels[channel].connection;
+        let Consumer { channel, queue, .. } = self.consumers[id];
+        let Channel { connection, reply_queue, .. } = self.channels[channel];
         let all = [credit(connection), Obstacle::Channel(channel), Obstacle::Consumer(id)];
-        all.into_iter().find(|obstacle| self.is_exhausted(*obstacle))
+        // No prefetch applies to direct replies: a client may need one before it can acknowledge anything.
+        let applying = if reply_queue == Some(queue) { &all[..1] } else { &all[..] };
+        applying.iter().copied().find(|obstacle| self.is_exhausted(*obstacle))
     }
 
     /// Returns the consumer that has waited longest for `obstacle`, if that has room now.
