@@ -40,6 +40,9 @@ pub const CLEANUP_STEP: usize = 1_000;
 /// has them.
 pub const MAX_REFERENCES: u64 = 2_000_000;
 
+/// The references that one transaction may create. It is a single command, for which all other clients wait.
+pub const MAX_TRANSACTION_REFERENCES: usize = 100_000;
+
 /// The quota that the leader assumes until its host [sets](crate::VirtualHostKind::set_quota_bytes) one.
 pub const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 
@@ -81,8 +84,11 @@ pub const UNACKNOWLEDGED: Limit = Limit {
 
 /// The exchanges, bindings and prefixes of topic patterns that routing one message, or all the messages of a
 /// transaction, may visit.
-pub const ROUTING_STEPS: Limit =
-    Limit { max: 1_000_000, unit: "steps to route one message", code: ReplyCode::PreconditionFailed };
+pub const ROUTING_STEPS: Limit = Limit {
+    max: 1_000_000,
+    unit: "steps to route one message or transaction",
+    code: ReplyCode::PreconditionFailed,
+};
 
 /// Comparing this much of a binding's arguments with a message's headers counts as a step of routing.
 pub const HEADER_STEP_BYTES: usize = 16;

@@ -20,6 +20,7 @@
 //! | the order of headers, the digits of `expiration` | normalizes them | passes them on |
 //! | an error within a transaction | 404 or 406 at once | at the commit, of which nothing takes effect |
 //! | a full queue within a transaction | applies the rest, and sends 406 | applies nothing, and sends 406 |
+//! | `reject-publish` within a transaction | consumers make room meanwhile | all of it must fit at once |
 //! | `basic.recover` within a transaction | spares what is settled there | requeues it, so the commit fails |
 //! | arguments and flags of the other type of queue | refuses or ignores them | they take effect |
 //! | a queue of the type `quorum` | has its own priorities, limits and consumers | behaves as a classic one |

@@ -244,7 +244,11 @@ fn many_routing_keys_reach_a_binding_once_and_routing_has_a_limit() {
     let publish = message(1, to("amq.topic", ""), &copies, b"");
     assert_eq!((cluster.exchange(client, &publish), usage(&mut cluster).references), (vec![], 200));
     cluster.call(client, bind("0", "amq.topic", &("#.".repeat(127) + "x")));
-    assert!(error(&cluster.exchange(client, &publish)).1.ends_with("1000000 steps to route one message"));
+    assert!(
+        error(&cluster.exchange(client, &publish))
+            .1
+            .ends_with("1000000 steps to route one message or transaction")
+    );
 }
 
 #[test]

@@ -4,7 +4,7 @@ use quorate_amqp::{MAX_MESSAGE_BYTES, MAX_TRANSACTION_OPERATIONS};
 use quorate_amqp_wire::method::*;
 use quorate_amqp_wire::{Properties, Value};
 
-use crate::client::{ack, declare, declare_with, error, get, message, method, names, properties, to};
+use crate::client::{ack, bind, declare, declare_with, error, get, message, method, names, properties, to};
 use crate::cluster::Cluster;
 
 fn publish(channel: u16, queue: &str, body: &[u8]) -> Vec<u8> {
@@ -79,4 +79,21 @@ fn open_transactions_count_as_memory_and_have_limited_sizes() {
         (2..=5).for_each(|channel| _ = cluster.exchange(client, &method(channel, TxRollback {})));
         assert_eq!(buffered_bytes(&mut cluster, client), 0);
     }
+}
+
+#[test]
+fn a_transaction_adds_a_limited_number_of_messages_to_queues() {
+    let queues = Vec::from_iter((0..100).map(|number| number.to_string()));
+    let (mut cluster, client) = Cluster::with_queues(queues.iter().map(|name| declare(name)));
+    queues.iter().for_each(|queue| _ = cluster.call(client, bind(queue, "amq.fanout", "")));
+    cluster.call(client, TxSelect {});
+    let fan_out = message(1, to("amq.fanout", ""), &Properties::default(), b"").repeat(1_000);
+    let commit = method(1, TxCommit {});
+    assert_eq!(names(&cluster.exchange(client, &[&fan_out[..], &commit].concat())), ["tx.commit_ok"]);
+    let (code, text) = error(&cluster.exchange(client, &[fan_out, publish(1, "0", b""), commit].concat()));
+    assert!(
+        code == 406 && text.contains("a transaction may add at most 100000 messages to queues"),
+        "{text}"
+    );
+    assert_eq!(cluster.members[0].state.usage().references, 100_000);
 }

@@ -15,6 +15,7 @@ use super::publishing::Routed;
 use super::settling::unknown_tag;
 use crate::arguments::precondition_failed;
 use crate::command::{Operation, Settlement};
+use crate::limits::MAX_TRANSACTION_REFERENCES;
 use crate::matching::Steps;
 use crate::state::clients::Obstacle;
 use crate::state::records::{ChannelId, QueueId};
@@ -102,6 +103,12 @@ impl Execution<'_> {
     /// A queue must have room for all its messages, even if consumers would take some at once.
     fn plan_room(&self, routed: &Routed, plan: &mut Plan) -> Result<(), Exception> {
         plan.references += routed.reached.count();
+        if plan.references > MAX_TRANSACTION_REFERENCES {
+            return Err(precondition_failed(format_args!(
+                "a transaction may add at most {MAX_TRANSACTION_REFERENCES} messages to queues, where a \
+                 message counts once for each of its queues"
+            )));
+        }
         self.check_references(plan.references)?;
         for queue in &routed.reached.queues {
             let (messages, body_bytes) = plan.growth.entry(*queue).or_default();
