@@ -114,11 +114,13 @@ struct Counters {
     obsolete_bytes: u64,
     /// The time of the last [`Entry::Expire`]. It can decrease, so the next entry corrects a wrong clock.
     now_ms: u64,
+    /// The [source](timers) of timers that has had the latest turn.
+    last_source: u64,
     dropped: BTreeMap<DropReason, u64>,
     dead_lettered: BTreeMap<DropReason, u64>,
 }
 
-layout!(struct Counters { last_id, obsolete_bytes, now_ms, dropped, dead_lettered });
+layout!(struct Counters { last_id, obsolete_bytes, now_ms, last_source, dropped, dead_lettered });
 
 impl Counters {
     fn next_id(&mut self) -> u64 {
@@ -205,7 +207,7 @@ impl<S: Storage> VirtualHost<S> {
     /// Returns true if an [`Entry::Expire`] would fire a timer or route a dead letter.
     pub(crate) fn is_due(&self, now_ms: u64, quota_bytes: u64) -> bool {
         self.content.letters.next().is_some()
-            || self.content.timers.next_due(now_ms).is_some()
+            || self.content.timers.has_due(now_ms)
             || self.content.next_to_resume(quota_bytes).is_some()
     }
 
@@ -215,7 +217,7 @@ impl<S: Storage> VirtualHost<S> {
     pub(crate) fn needs_time(&self, now_ms: u64) -> bool {
         let Content { counters, arrivals, timers, .. } = &self.content;
         arrivals.has_untimed()
-            || timers.next_unstarted(u64::MAX).is_some()
+            || timers.has_unstarted()
             || arrivals.has_deadline_between(counters.now_ms, now_ms)
     }
 

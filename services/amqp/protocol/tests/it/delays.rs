@@ -7,8 +7,8 @@ use quorate_queues::limits::CLEANUP_STEP;
 use quorate_queues::{DropReason, Usage};
 
 use crate::client::{
-    bind, consume, declare, declare_delaying, deliveries, error, get, message, method, names, properties,
-    reject, short, table, to,
+    bind, consume, declare, declare_delaying, declare_with, deliveries, error, get, message, method, names,
+    properties, reject, short, table, to,
 };
 use crate::cluster::Cluster;
 
@@ -124,4 +124,26 @@ fn both_types_of_a_delaying_exchange_are_checked() {
         assert_eq!(names(&cluster.call(client, declare_delaying("x", "topic"))), ["exchange.declare_ok"]);
         assert!(error(&cluster.call(client, request)).1.ends_with(why), "{why}");
     }
+}
+
+#[test]
+fn the_due_delays_of_one_exchange_hold_up_neither_other_exchanges_nor_other_timers() {
+    let (mut cluster, client) = start();
+    cluster.call(client, declare_with("expiring", [("x-message-ttl", I32(500))]));
+    cluster.call(client, declare_delaying("busy", "fanout"));
+    cluster.make_expensive(client, "busy");
+    cluster.exchange(client, &delayed(to("busy", ""), I32(400), "m").repeat(10));
+    cluster.exchange(client, &delayed(to("x", "a.b"), I32(500), "m"));
+    cluster.publish(client, "expiring", ["m"]);
+    cluster.run_for(1);
+    cluster.tick(|_| true);
+    for _ in 0..2 {
+        cluster.run_once();
+        cluster.check_replicas();
+    }
+    let state = &cluster.members[0].state;
+    assert_eq!((state.dropped(DropReason::Expired), state.peek("q").count()), (1, 1));
+    assert!(state.dropped(DropReason::Unroutable) < 10);
+    cluster.settle();
+    assert_eq!(cluster.members[0].state.dropped(DropReason::Unroutable), 10);
 }

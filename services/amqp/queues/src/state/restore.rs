@@ -196,7 +196,7 @@ impl Content {
                 require(match timer.purpose {
                     Purpose::Head(queue) | Purpose::Unused(queue) => topology.has(Destination::Queue(queue)),
                     Purpose::Delivery(channel, _) => clients.channels.get(channel).is_some(),
-                    Purpose::Retry(letter) => letters.is_postponed(letter),
+                    Purpose::Retry(_, letter) => letters.is_postponed(letter),
                     Purpose::Delay(_, message) => messages.size(message).is_some(),
                 })?;
                 if let Purpose::Delay(_, message) = timer.purpose {

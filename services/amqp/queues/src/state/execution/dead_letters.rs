@@ -54,7 +54,7 @@ impl Execution<'_> {
         for _ in 0..CLEANUP_STEP + self.content.messages.new_count() {
             let Some(id) = self.content.letters.next_abandoned() else { break };
             let letter = self.content.letters.take_postponed(id);
-            self.content.remove_timer(Purpose::Retry(id));
+            self.content.remove_timer(Purpose::Retry(letter.queue, id));
             self.drop_with_queue(&letter);
         }
     }
@@ -69,7 +69,7 @@ impl Execution<'_> {
 
     fn postpone(&mut self, letter: Letter, deadline: Deadline) {
         let id = LetterId(self.content.counters.next_id());
-        self.set_timer(Purpose::Retry(id), deadline);
+        self.set_timer(Purpose::Retry(letter.queue, id), deadline);
         self.content.letters.push(id, Letter { is_postponed: true, ..letter });
     }
 

@@ -1,5 +1,7 @@
 //! Executes the leader's entry that brings the time, and sets the timers that it fires.
 
+use alloc::collections::VecDeque;
+
 use quorate_amqp_wire::Exception;
 
 use super::Execution;
@@ -14,16 +16,8 @@ impl Execution<'_> {
     pub(super) fn expire(&mut self, now_ms: u64, last_id: u64, leading_since_ms: u64) {
         self.content.counters.now_ms = now_ms;
         self.content.arrivals.set_time(last_id, now_ms);
-        while self.work < ENTRY_WORK
-            && let Some(timer) = self.content.timers.next_unstarted(last_id)
-        {
-            self.run_and_dispatch(|this| match timer.deadline.duration() {
-                0 => this.fire(timer),
-                duration => this.set_timer(
-                    timer.purpose,
-                    Deadline::At { time: now_ms.saturating_add(duration), duration },
-                ),
-            });
+        for has_source in [false, true] {
+            self.start_timers(has_source, last_id, now_ms);
         }
         self.work = 0;
         while self.work < ENTRY_WORK
@@ -33,15 +27,46 @@ impl Execution<'_> {
         }
         self.work = 0;
         while self.work < ENTRY_WORK
-            && let Some(timer) = self.content.timers.next_due(now_ms)
+            && let Some(timer) = self.content.timers.next_due(None, now_ms)
         {
             self.run_and_dispatch(|this| this.fire_or_extend(timer, leading_since_ms));
         }
+        self.fire_by_source(now_ms);
         self.work = 0;
         while self.work < ENTRY_WORK
             && let Some(letter) = self.content.letters.pop(self.content.counters.next_id())
         {
             self.run_and_dispatch(|this| this.forward(letter, Deadline::After(0)));
+        }
+    }
+
+    fn start_timers(&mut self, has_source: bool, last_id: u64, now_ms: u64) {
+        self.work = 0;
+        while self.work < ENTRY_WORK
+            && let Some(timer) = self.content.timers.next_unstarted(has_source, last_id)
+        {
+            self.run_and_dispatch(|this| match timer.deadline.duration() {
+                0 => this.fire(timer),
+                duration => this.set_timer(
+                    timer.purpose,
+                    Deadline::At { time: now_ms.saturating_add(duration), duration },
+                ),
+            });
+        }
+    }
+
+    /// The sources take turns timer by timer, and the next entry continues where this one stops.
+    fn fire_by_source(&mut self, now_ms: u64) {
+        self.work = 0;
+        let mut sources =
+            VecDeque::from(self.content.timers.due_sources(now_ms, self.content.counters.last_source));
+        while self.work < ENTRY_WORK
+            && let Some(source) = sources.pop_front()
+        {
+            let Some(timer) = self.content.timers.next_due(Some(source), now_ms) else { continue };
+            self.run_and_dispatch(|this| this.fire(timer));
+            self.content.counters.last_source = source;
+            sources.push_back(source);
         }
     }
 
@@ -83,7 +108,7 @@ impl Execution<'_> {
                 self.raise(connection, number, timed_out(number, deadline.duration()));
             }
             Purpose::Delay(exchange, message) => self.end_delay(exchange, message, deadline.is_stalled()),
-            Purpose::Retry(letter) => {
+            Purpose::Retry(_, letter) => {
                 let letter = self.content.letters.take_postponed(letter);
                 self.forward(letter, deadline);
             }
