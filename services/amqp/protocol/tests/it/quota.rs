@@ -115,3 +115,27 @@ fn copies_of_delayed_messages_wait_in_order_for_room_or_end_with_their_exchange(
     assert_eq!(cluster.take_bodies(client, "dead"), ["1", "2"]);
     assert_eq!(cluster.members[0].state.dropped(DropReason::ExchangeDeleted), 2);
 }
+
+mod long {
+    use quorate_queues::limits::{HEADROOM_FRACTION, MAX_REFERENCES};
+
+    use super::*;
+
+    #[test]
+    fn a_dead_letter_for_many_queues_waits_above_the_limit_of_references() {
+        let queues = Vec::from_iter((0..1_000).map(|number| number.to_string()));
+        let (mut cluster, client) = Cluster::with_queues(queues.iter().map(|name| declare(name)));
+        queues.iter().for_each(|queue| _ = cluster.call(client, bind(queue, "amq.fanout", "")));
+        let no_room = ("x-max-length", I32(0));
+        cluster
+            .call(client, declare_with("many", [no_room, ("x-dead-letter-exchange", "amq.fanout".into())]));
+        cluster.call(client, declare_with_dead_letters("one", "1", &[no_room]));
+        let depth = ((MAX_REFERENCES + MAX_REFERENCES / HEADROOM_FRACTION) / 1_000) as u32;
+        (0..depth).for_each(|_| fan_out(&mut cluster, client, &Properties::default(), b""));
+        ["many", "one"].into_iter().for_each(|queue| cluster.publish(client, queue, ["m"]));
+        assert_idle(&mut cluster);
+        assert_eq!(["0", "1"].map(|queue| cluster.depth(client, queue)), [depth, depth + 1]);
+        cluster.call(client, QueuePurge { queue: short("2"), ..Default::default() });
+        assert_eq!(cluster.depth(client, "0"), depth + 1);
+    }
+}
