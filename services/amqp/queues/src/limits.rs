@@ -6,6 +6,10 @@ use quorate_amqp_wire::{Exception, ReplyCode};
 /// socket. This also holds for consumers without a prefetch or without acknowledgements.
 pub const CREDIT_BYTES: u64 = 1 << 20;
 
+/// Replaces [`CREDIT_BYTES`] for a delivery without which a TTL of 0 or a length limit would cost a message.
+/// Credit returns only through the log, so even a consumer that keeps up lacks it during a burst.
+pub const OVERDRAFT_BYTES: u64 = 16 << 20;
+
 /// What a delivery takes of the credit besides its message. So empty messages are bounded, too.
 pub const DELIVERY_OVERHEAD_BYTES: u64 = 256;
 
@@ -35,6 +39,20 @@ pub const CLEANUP_STEP: usize = 1_000;
 /// A virtual host is full at this many references: messages, counted for each queue, channel or exchange that
 /// has them.
 pub const MAX_REFERENCES: u64 = 2_000_000;
+
+/// The references that one transaction may create. It is a single command, for which all other clients wait.
+pub const MAX_TRANSACTION_REFERENCES: usize = 100_000;
+
+/// The quota that the leader assumes until its host [sets](crate::VirtualHostKind::set_quota_bytes) one.
+pub const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+
+/// Dead letters and delayed messages may exceed the quota and [`MAX_REFERENCES`] by this part, and the quota
+/// by at least [`MIN_HEADROOM_BYTES`]. Beyond that, those that would add to the excess wait.
+///
+/// Without headroom, a virtual host that publishers have filled with such messages could never drain, because
+/// none of them would reach a consumer.
+pub const HEADROOM_FRACTION: u64 = 4;
+pub const MIN_HEADROOM_BYTES: u64 = 16 << 20;
 
 /// A resource of which a virtual host has a limited amount.
 #[derive(Clone, Copy, Debug)]
@@ -66,8 +84,11 @@ pub const UNACKNOWLEDGED: Limit = Limit {
 
 /// The exchanges, bindings and prefixes of topic patterns that routing one message, or all the messages of a
 /// transaction, may visit.
-pub const ROUTING_STEPS: Limit =
-    Limit { max: 1_000_000, unit: "steps to route one message", code: ReplyCode::PreconditionFailed };
+pub const ROUTING_STEPS: Limit = Limit {
+    max: 1_000_000,
+    unit: "steps to route one message or transaction",
+    code: ReplyCode::PreconditionFailed,
+};
 
 /// Comparing this much of a binding's arguments with a message's headers counts as a step of routing.
 pub const HEADER_STEP_BYTES: usize = 16;

@@ -11,6 +11,7 @@
 //! | [`lists`], [`messages`] | references to messages, and the messages |
 //! | [`arrivals`], [`timers`] | when messages have arrived, and what must happen at which time |
 //! | [`letters`] | the dead letters that are yet to be routed |
+//! | [`room`] | which dead letters and delayed messages wait while the virtual host is full |
 //! | [`execution`], [`backlog`] | the commands, and those that wait for a later entry |
 //! | [`inspection`], [`transfer`] | what operators see; backup and restore |
 
@@ -25,6 +26,7 @@ mod lists;
 mod messages;
 mod records;
 mod restore;
+mod room;
 mod routing;
 mod timers;
 mod topology;
@@ -112,11 +114,13 @@ struct Counters {
     obsolete_bytes: u64,
     /// The time of the last [`Entry::Expire`]. It can decrease, so the next entry corrects a wrong clock.
     now_ms: u64,
+    /// The [source](timers) of timers that has had the latest turn.
+    last_source: u64,
     dropped: BTreeMap<DropReason, u64>,
     dead_lettered: BTreeMap<DropReason, u64>,
 }
 
-layout!(struct Counters { last_id, obsolete_bytes, now_ms, dropped, dead_lettered });
+layout!(struct Counters { last_id, obsolete_bytes, now_ms, last_source, dropped, dead_lettered });
 
 impl Counters {
     fn next_id(&mut self) -> u64 {
@@ -197,12 +201,14 @@ impl<S: Storage> VirtualHost<S> {
     }
 
     pub(crate) fn has_deadlines(&self) -> bool {
-        !self.content.timers.is_empty() || self.is_due(u64::MAX) || self.needs_time(u64::MAX)
+        !self.content.timers.is_empty() || self.content.letters.next().is_some() || self.needs_time(u64::MAX)
     }
 
     /// Returns true if an [`Entry::Expire`] would fire a timer or route a dead letter.
-    pub(crate) fn is_due(&self, now_ms: u64) -> bool {
-        self.content.letters.next().is_some() || self.content.timers.next_due(now_ms).is_some()
+    pub(crate) fn is_due(&self, now_ms: u64, quota_bytes: u64) -> bool {
+        self.content.letters.next().is_some()
+            || self.content.timers.has_due(now_ms)
+            || self.content.next_to_resume(quota_bytes).is_some()
     }
 
     /// Returns true if something waits for its start, or if the state's time misjudges whether a message has
@@ -211,13 +217,14 @@ impl<S: Storage> VirtualHost<S> {
     pub(crate) fn needs_time(&self, now_ms: u64) -> bool {
         let Content { counters, arrivals, timers, .. } = &self.content;
         arrivals.has_untimed()
-            || timers.next_unstarted(u64::MAX).is_some()
+            || timers.has_unstarted()
             || arrivals.has_deadline_between(counters.now_ms, now_ms)
     }
 
     pub(crate) fn has_pending_work(&self) -> bool {
-        let Content { topology, backlog, lists, messages, .. } = &self.content;
+        let Content { topology, backlog, lists, messages, letters, .. } = &self.content;
         !backlog.is_empty()
+            || letters.next_abandoned().is_some()
             || lists.has_orphans()
             || messages.has_unreferenced()
             || topology.abandoned.count() != 0

@@ -3,11 +3,13 @@
 //! The leader's next entry routes them: it has the time for their headers, and can bound the work of copying
 //! them. The letters of one queue keep their order, and the queues take turns.
 
+use alloc::collections::{BTreeMap, BTreeSet};
+
 use quorate_amqp_wire::ShortString;
 use quorate_protocol::layout;
 
 use super::keys;
-use super::records::{LetterId, ListId, QueueId, Records, Writes};
+use super::records::{LetterId, ListId, MultiMap, QueueId, Records, Writes};
 use super::turns::Turns;
 use crate::drops::DropReason;
 use crate::output::MessageId;
@@ -17,22 +19,27 @@ use crate::rules::DeadLetterRoute;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Letter {
     pub message: MessageId,
+    pub body_bytes: u32,
     pub queue: QueueId,
     pub queue_name: ShortString,
     /// The queue's list of ready messages, which a purge or a deletion ends.
     pub list: ListId,
     pub reason: DropReason,
     pub route: DeadLetterRoute,
-    /// The letter is not in line, but waits for a timer.
+    /// The letter is not in line, but waits for a timer. A purge or a deletion of its queue ends it.
     pub is_postponed: bool,
 }
 
-layout!(struct Letter { message, queue, queue_name, list, reason, route, is_postponed });
+layout!(struct Letter { message, body_bytes, queue, queue_name, list, reason, route, is_postponed });
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Letters {
     letters: Records<LetterId, Letter>,
     pub turns: Turns<QueueId, LetterId>,
+    postponed: MultiMap<ListId, LetterId>,
+    postponed_body_bytes: BTreeMap<ListId, u64>,
+    /// The lists that have ended, and whose postponed letters await cleanup.
+    abandoned: BTreeSet<ListId>,
 }
 
 impl Letters {
@@ -44,13 +51,24 @@ impl Letters {
         self.letters.get(id).is_some_and(|letter| letter.is_postponed)
     }
 
+    pub fn postponed_count(&self, list: ListId) -> u64 {
+        self.postponed.count(list) as u64
+    }
+
+    pub fn postponed_body_bytes(&self, list: ListId) -> u64 {
+        self.postponed_body_bytes.get(&list).copied().unwrap_or(0)
+    }
+
     /// Returns the queue whose letter is next.
     pub fn next(&self) -> Option<QueueId> {
         self.turns.next()
     }
 
     pub fn push(&mut self, id: LetterId, letter: Letter) {
-        if !letter.is_postponed {
+        if letter.is_postponed {
+            self.postponed.insert(letter.list, id);
+            *self.postponed_body_bytes.entry(letter.list).or_default() += u64::from(letter.body_bytes);
+        } else {
             self.turns.push(letter.queue, id);
         }
         self.letters.insert(id, letter);
@@ -65,7 +83,25 @@ impl Letters {
     }
 
     pub fn take_postponed(&mut self, id: LetterId) -> Letter {
-        self.letters.remove(id)
+        let letter = self.letters.remove(id);
+        self.postponed.remove(letter.list, id);
+        *self.postponed_body_bytes.entry(letter.list).or_default() -= u64::from(letter.body_bytes);
+        if self.postponed.count(letter.list) == 0 {
+            self.postponed_body_bytes.remove(&letter.list);
+            self.abandoned.remove(&letter.list);
+        }
+        letter
+    }
+
+    /// Notes that a queue's list has ended.
+    pub fn abandon(&mut self, list: ListId) {
+        if self.postponed.count(list) != 0 {
+            self.abandoned.insert(list);
+        }
+    }
+
+    pub fn next_abandoned(&self) -> Option<LetterId> {
+        self.postponed.first(*self.abandoned.first()?)
     }
 
     pub fn mark_stored(&mut self) {

@@ -1,5 +1,7 @@
 //! Executes the leader's entry that brings the time, and sets the timers that it fires.
 
+use alloc::collections::VecDeque;
+
 use quorate_amqp_wire::Exception;
 
 use super::Execution;
@@ -10,12 +12,38 @@ use crate::state::records::{QueueId, TimerId};
 use crate::state::timers::{Deadline, Purpose, Timer};
 
 impl Execution<'_> {
-    /// Each of the three parts may do the work of an entry, so that none of them starves another.
-    pub(super) fn expire(&mut self, now_ms: u64, last_id: u64) {
+    /// Each of the parts may do the work of an entry, so that none of them starves another.
+    pub(super) fn expire(&mut self, now_ms: u64, last_id: u64, leading_since_ms: u64) {
         self.content.counters.now_ms = now_ms;
         self.content.arrivals.set_time(last_id, now_ms);
+        for has_source in [false, true] {
+            self.start_timers(has_source, last_id, now_ms);
+        }
+        self.work = 0;
         while self.work < ENTRY_WORK
-            && let Some(timer) = self.content.timers.next_unstarted(last_id)
+            && let Some(timer) = self.content.next_to_resume(self.quota_bytes)
+        {
+            self.run_and_dispatch(|this| this.fire(timer));
+        }
+        self.work = 0;
+        while self.work < ENTRY_WORK
+            && let Some(timer) = self.content.timers.next_due(None, now_ms)
+        {
+            self.run_and_dispatch(|this| this.fire_or_extend(timer, leading_since_ms));
+        }
+        self.fire_by_source(now_ms);
+        self.work = 0;
+        while self.work < ENTRY_WORK
+            && let Some(letter) = self.content.letters.pop(self.content.counters.next_id())
+        {
+            self.run_and_dispatch(|this| this.forward(letter, Deadline::After(0)));
+        }
+    }
+
+    fn start_timers(&mut self, has_source: bool, last_id: u64, now_ms: u64) {
+        self.work = 0;
+        while self.work < ENTRY_WORK
+            && let Some(timer) = self.content.timers.next_unstarted(has_source, last_id)
         {
             self.run_and_dispatch(|this| match timer.deadline.duration() {
                 0 => this.fire(timer),
@@ -25,22 +53,26 @@ impl Execution<'_> {
                 ),
             });
         }
+    }
+
+    /// The sources take turns timer by timer, and the next entry continues where this one stops.
+    fn fire_by_source(&mut self, now_ms: u64) {
         self.work = 0;
+        let mut sources =
+            VecDeque::from(self.content.timers.due_sources(now_ms, self.content.counters.last_source));
         while self.work < ENTRY_WORK
-            && let Some(timer) = self.content.timers.next_due(now_ms)
+            && let Some(source) = sources.pop_front()
         {
+            let Some(timer) = self.content.timers.next_due(Some(source), now_ms) else { continue };
             self.run_and_dispatch(|this| this.fire(timer));
-        }
-        self.work = 0;
-        while self.work < ENTRY_WORK
-            && let Some(letter) = self.content.letters.pop(self.content.counters.next_id())
-        {
-            self.run_and_dispatch(|this| this.forward(letter, 0));
+            self.content.counters.last_source = source;
+            sources.push_back(source);
         }
     }
 
     pub(super) fn set_timer(&mut self, purpose: Purpose, deadline: Deadline) {
-        self.content.timers.set(TimerId(self.content.counters.next_id()), Timer { purpose, deadline });
+        let id = TimerId(self.content.counters.next_id());
+        self.content.add_timer(id, Timer { purpose, deadline });
     }
 
     /// Notes a use of a queue. Its `x-expires` begins anew, and runs only while it has no consumer.
@@ -53,8 +85,21 @@ impl Execution<'_> {
         }
     }
 
+    /// A timer that waits for a client must have run for its whole duration under the present leader.
+    fn fire_or_extend(&mut self, timer: Timer, leading_since_ms: u64) {
+        let duration = timer.deadline.duration();
+        let time = leading_since_ms.saturating_add(duration);
+        if matches!(timer.purpose, Purpose::Unused(_) | Purpose::Delivery(..))
+            && time > self.content.counters.now_ms
+        {
+            self.set_timer(timer.purpose, Deadline::At { time, duration });
+        } else {
+            self.fire(timer);
+        }
+    }
+
     fn fire(&mut self, Timer { purpose, deadline }: Timer) {
-        self.content.timers.cancel(purpose);
+        self.content.remove_timer(purpose);
         match purpose {
             Purpose::Head(queue) => self.to_dispatch.push_back(queue),
             Purpose::Unused(queue) => self.remove_queue(queue),
@@ -62,10 +107,10 @@ impl Execution<'_> {
                 let Channel { connection, number, .. } = self.content.clients.channels[channel];
                 self.raise(connection, number, timed_out(number, deadline.duration()));
             }
-            Purpose::Delay(exchange, message) => self.end_delay(exchange, message),
-            Purpose::Retry(letter) => {
+            Purpose::Delay(exchange, message) => self.end_delay(exchange, message, deadline.is_stalled()),
+            Purpose::Retry(_, letter) => {
                 let letter = self.content.letters.take_postponed(letter);
-                self.forward(letter, deadline.duration());
+                self.forward(letter, deadline);
             }
         }
     }

@@ -102,9 +102,18 @@ impl Execution<'_> {
     }
 
     /// Returns true if a queue refuses further messages whose bodies have this total size.
-    pub(super) fn refuses(&self, queue: QueueId, messages: u64, body_bytes: u64) -> bool {
-        self.content.topology.queues[queue].rules.overflow != Overflow::DropHead
-            && self.would_overflow(queue, messages, body_bytes)
+    ///
+    /// Its postponed dead letters take room, too. They cannot with `drop-head`, where each message that gave
+    /// way to them would become one more.
+    pub(super) fn refuses(&self, id: QueueId, messages: u64, body_bytes: u64) -> bool {
+        let queue = &self.content.topology.queues[id];
+        let letters = &self.content.letters;
+        queue.rules.overflow != Overflow::DropHead
+            && self.would_overflow(
+                id,
+                messages + letters.postponed_count(queue.ready),
+                body_bytes + letters.postponed_body_bytes(queue.ready),
+            )
     }
 
     /// Returns false if a queue has refused the message.
@@ -160,9 +169,11 @@ impl Execution<'_> {
         }
         let mut is_taken = true;
         for queue in reached.queues {
-            if self.refuses(queue, 1, body_bytes.into()) {
+            let is_refused = |this: &Self| this.refuses(queue, 1, body_bytes.into());
+            self.avert_loss(queue, message, is_refused);
+            if is_refused(self) {
                 is_taken = false;
-                self.refuse(queue, message);
+                self.refuse(queue, message, body_bytes);
                 continue;
             }
             let record = &self.content.topology.queues[queue];
@@ -190,6 +201,10 @@ impl Execution<'_> {
         self.content.lists.insert(ready, reference.position, reference);
         // A message that a consumer takes at once has not waited, so neither a TTL of 0 nor a limit applies.
         if may_be_dropped && !(self.content.lists.count(ready) == 1 && self.offer_head(reference.queue)) {
+            self.avert_loss(reference.queue, reference.message, |this| {
+                this.would_overflow(reference.queue, 0, 0)
+                    || reference.ttl_ms == Some(0) && this.content.lists.has(ready, reference.position)
+            });
             self.trim(reference.queue);
         }
         self.to_dispatch.push_back(reference.queue);

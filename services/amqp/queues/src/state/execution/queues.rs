@@ -54,6 +54,14 @@ impl Execution<'_> {
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
+    /// Returns true if deleting the queue could lose dead letters that it would otherwise keep.
+    fn keeps_dead_letters(&self, id: QueueId) -> bool {
+        let queue = &self.content.topology.queues[id];
+        let letters = &self.content.letters;
+        let is_at_least_once = queue.rules.dead_letters.as_ref().is_some_and(|route| route.is_at_least_once);
+        letters.postponed_count(queue.ready) != 0 || is_at_least_once && letters.turns.has(id)
+    }
+
     fn consumer_count(&self, queue: QueueId) -> u32 {
         u32::try_from(self.content.clients.consumers_by_queue().count(queue)).unwrap_or(u32::MAX)
     }
@@ -136,6 +144,7 @@ impl Execution<'_> {
         let empty = ListId(self.content.counters.next_id());
         let purged = core::mem::replace(&mut self.content.topology.queues[id].ready, empty);
         self.content.lists.replace(purged, empty);
+        self.content.letters.abandon(purged);
         self.content.timers.cancel(Purpose::Head(id));
         self.content.counters.count_dropped(DropReason::Purged, message_count.into());
         self.answer_unless(purge.no_wait, channel, QueuePurgeOk { message_count });
@@ -149,7 +158,7 @@ impl Execution<'_> {
             let id = self.find_queue(channel, &name)?;
             let subject = self.subject("queue", &name);
             message_count = self.ready_count(id);
-            if delete.if_empty && message_count != 0 {
+            if delete.if_empty && (message_count != 0 || self.keeps_dead_letters(id)) {
                 return Err(precondition_failed(format_args!("{subject} not empty")));
             }
             if delete.if_unused && self.consumer_count(id) != 0 {
@@ -175,5 +184,6 @@ impl Execution<'_> {
         self.content.timers.cancel(Purpose::Unused(id));
         let queue = self.content.topology.remove_queue(id);
         self.content.lists.orphan(queue.ready);
+        self.content.letters.abandon(queue.ready);
     }
 }
