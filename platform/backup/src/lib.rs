@@ -205,7 +205,7 @@ fn census<'a>(groups: impl Iterator<Item = Group<'a>>, applications: usize) -> S
     counts.extend((applications > 0).then_some(("application", applications as u64)));
     let parts: Vec<String> = counts.into_iter().map(|(noun, count)| counted(count, noun)).collect();
     match parts.split_last() {
-        None => "no keyspace, bucket, topic or cache".into(),
+        None => "nothing".into(),
         Some((only, [])) => only.clone(),
         Some((last, others)) => format!("{} and {last}", others.join(", ")),
     }

@@ -62,6 +62,9 @@ pub trait KindHost: Sized + Send + Sync + 'static {
     /// snapshots, so the kind must keep all its state in the store.
     const CAN_PAGE_INDEX: bool = false;
 
+    /// Whether a single entry can take long to apply. All batches then go to the pool.
+    const HAS_SLOW_ENTRIES: bool = false;
+
     const CHECKPOINTS: Schedule = Schedule::DEFAULT;
 
     fn replica(&self) -> &Arc<Replica>;
@@ -170,6 +173,7 @@ impl<H: KindHost> Running<H> {
         let entries = if let Queued::Any(ApplyInput::Entries(entries)) = &input { entries.len() } else { 0 };
         let may_write = entries > 0 || self.has_deferred.load(Ordering::Relaxed);
         let is_slow = entries > MAX_APPLIED_INLINE
+            || may_write && H::HAS_SLOW_ENTRIES
             || may_write && self.host.replica().is_index_paged.load(Ordering::Relaxed)
             || state.is_locked_exclusive()
             || may_write && state.is_locked() && state.try_write_for(MAX_INLINE_WAIT).is_none();

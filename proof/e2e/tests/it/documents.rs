@@ -337,6 +337,14 @@ pub fn has(words: &[&str]) -> bool {
 }
 
 #[test]
+fn queues() {
+    if !has(&["sh", "-c", "command -v amqp-get"]) {
+        return quorate_harness::skip("amqp-tools is not installed");
+    }
+    run_page("docs/amqp/README.md", &[]);
+}
+
+#[test]
 fn topics() {
     if !has(&["kcat", "-V"]) || !has(&["python3", "-c", "import confluent_kafka"]) {
         return quorate_harness::skip("kcat or Python's confluent-kafka is not installed");

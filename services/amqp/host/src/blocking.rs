@@ -26,6 +26,11 @@ pub fn cause(cluster: &Cluster, entry: &DirectoryEntry, usage: Usage) -> Option<
     usage.reason_to_block(quota_bytes(cluster, entry) / 10 * 9).map(|_| Cause::AtLimit)
 }
 
+/// Returns the quota for the copies that a virtual host makes itself, which no blocked publisher stops.
+pub fn quota_for_copies(cluster: &Cluster, entry: &DirectoryEntry) -> u64 {
+    if lacks_space(cluster, entry) { 0 } else { quota_bytes(cluster, entry) }
+}
+
 fn quota_bytes(cluster: &Cluster, entry: &DirectoryEntry) -> u64 {
     cluster.node.config.keyspace_quota_bytes(entry.settings.quota_bytes).unwrap_or(u64::MAX)
 }

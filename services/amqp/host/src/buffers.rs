@@ -14,8 +14,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// A connection may always hold this much.
 const GUARANTEED_BYTES: usize = 256 << 10;
 
-/// A connection is closed when it has had the overdraft, or has been above its share, for this long.
+/// A connection with the overdraft is closed when it is this far behind the minimum rate.
 const OVERDRAFT_TIMEOUT_MS: u64 = 10_000;
+const MIN_BYTES_PER_MS: usize = 256;
+
+/// A connection is closed when it has been above its share for this long, unless it has or awaits the overdraft.
 const EXCESS_TIMEOUT_MS: u64 = 60_000;
 
 /// The memory of the connections to one virtual host.
@@ -30,7 +33,7 @@ pub struct Allowance {
     incoming_bytes: usize,
     /// The next delivery is too large for the share.
     is_body_refused: bool,
-    /// For how long the connection has been above its share, and for how long it has had the overdraft.
+    /// For how long the connection has been above its share, and how far its overdraft is behind.
     excess_ms: Option<u64>,
     overdraft: Option<(OwnedSemaphorePermit, u64)>,
     overdrafts: Arc<Semaphore>,
@@ -103,16 +106,23 @@ impl Allowance {
         self.overdraft = permit.map(|permit| (permit, 0));
     }
 
+    pub fn on_read(&mut self, bytes: usize) {
+        if let Some((_, behind_ms)) = &mut self.overdraft {
+            *behind_ms = behind_ms.saturating_sub((bytes / MIN_BYTES_PER_MS) as u64);
+        }
+    }
+
     /// Lets time pass. Returns true if the connection must be closed, because it has kept memory from others
     /// for too long.
     pub fn tick(&mut self, elapsed_ms: u64) -> bool {
-        let overdraft = self.overdraft.as_mut().map(|(_, ms)| (ms, OVERDRAFT_TIMEOUT_MS));
-        let excess = self.excess_ms.as_mut().map(|ms| (ms, EXCESS_TIMEOUT_MS));
-        let mut is_overdue = false;
-        for (ms, timeout_ms) in overdraft.into_iter().chain(excess) {
-            *ms += elapsed_ms;
-            is_overdue |= *ms >= timeout_ms;
-        }
+        let is_waiting = self.needs_overdraft();
+        let (ms, timeout_ms) = match (&mut self.overdraft, &mut self.excess_ms) {
+            (Some((_, ms)), _) => (ms, OVERDRAFT_TIMEOUT_MS),
+            (None, Some(ms)) if !is_waiting => (ms, EXCESS_TIMEOUT_MS),
+            _ => return false,
+        };
+        *ms += elapsed_ms;
+        let is_overdue = *ms >= timeout_ms;
         if is_overdue {
             self.charge.account().count_eviction();
         }
@@ -137,6 +147,10 @@ mod tests {
         first.yield_overdraft();
         assert!(first.can_read());
         assert_eq!(buffers.overdraft.available_permits(), 0);
+        for _ in 0..100 {
+            assert!(!first.tick(1_000) && !second.tick(1_000), "progress is being made");
+            first.on_read(1_000 * MIN_BYTES_PER_MS);
+        }
         let overdue = [&mut first, &mut second, &mut small].map(|it| it.tick(OVERDRAFT_TIMEOUT_MS));
         assert_eq!(overdue, [true, false, false]);
 
@@ -163,11 +177,10 @@ mod tests {
     #[tokio::test]
     async fn each_virtual_host_has_an_overdraft_of_its_own() {
         let account = Account::root(1 << 20);
-        for mut allowance in [(); 2].map(|()| Buffers::new(&account).allowance()) {
+        for allowance in &mut [(); 2].map(|()| Buffers::new(&account).allowance()) {
             allowance.update(12 << 20, 12 << 20);
             assert_eq!(allowance.overdrafts.available_permits(), 1);
             allowance.overdraw(allowance.overdraft().await);
-            std::mem::forget(allowance);
         }
     }
 }

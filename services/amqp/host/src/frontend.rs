@@ -89,12 +89,7 @@ impl Frontend for AmqpFrontend {
                 }
                 refused => refused.map(drop),
             };
-            match ended {
-                Err(error) if error.kind() == io::ErrorKind::OutOfMemory => {
-                    tracing::warn!(from = ?info.address, "an AMQP client's connection is closed: {error}")
-                }
-                ended => tracing::debug!("an AMQP client's connection ends: {ended:?}"),
-            }
+            tracing::debug!("an AMQP client's connection ends: {ended:?}");
         })
     }
 }

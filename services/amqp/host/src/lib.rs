@@ -21,6 +21,8 @@ pub mod calls;
 mod clock;
 pub mod directory;
 mod driver;
+#[cfg(test)]
+mod encodings;
 mod feed;
 mod frontend;
 pub mod login;

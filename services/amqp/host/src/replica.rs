@@ -47,7 +47,10 @@ impl VirtualHostReplica {
         clock: Arc<Clock>,
     ) -> Self {
         let given = ShortString::truncated(name_for_clients(name));
-        let kind = VirtualHostKind::new(given, NodeId(replica.member()), timeout_ticks(&replica.node.config));
+        let mut kind =
+            VirtualHostKind::new(given, NodeId(replica.member()), timeout_ticks(&replica.node.config));
+        // Until the disks have been measured.
+        kind.set_quota_bytes(0);
         VirtualHostReplica {
             replica: Arc::clone(replica),
             name: name.into(),
@@ -63,6 +66,11 @@ impl VirtualHostReplica {
     /// Locks the state, unless its machine has failed.
     pub fn read(&self) -> Option<RwLockReadGuard<'_, VirtualHost<Store>>> {
         Some(self.state.read()).filter(|_| !self.replica.has_failed())
+    }
+
+    /// Sets what bounds the copies of dead letters and delayed messages.
+    pub fn set_quota_bytes(&self, quota_bytes: u64) {
+        self.machine.lock().kind.set_quota_bytes(quota_bytes);
     }
 
     pub fn has_leader(&self) -> bool {
@@ -101,6 +109,9 @@ fn encode(Origin { member, request }: Origin, step: ImportStep) -> Bytes {
 impl KindHost for VirtualHostReplica {
     type Kind = VirtualHostKind<Store>;
     type Outcome = ImportOutcome;
+
+    /// A fan-out, a transaction, or the end of a restore must not hold up a thread that all groups share.
+    const HAS_SLOW_ENTRIES: bool = true;
 
     /// Queues that were long are often empty later.
     const SHRINKS_FILE: bool = true;

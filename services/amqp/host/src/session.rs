@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -148,7 +149,7 @@ impl Session {
                         return Ok(());
                     }
                     timer.as_mut().reset(Instant::now() + TICK);
-                    self.tick()?;
+                    must_stop |= self.tick().is_break();
                 }
             }
         }
@@ -219,6 +220,7 @@ impl Session {
 
     fn on_read(&mut self, bytes: usize) {
         self.read_bytes = if bytes >= SMALL_READ_BYTES { LARGE_READ_BYTES } else { SMALL_READ_BYTES };
+        self.allowance.on_read(bytes);
         self.connection.on_read();
     }
 
@@ -232,9 +234,13 @@ impl Session {
         self.connection.on_written();
     }
 
-    fn tick(&mut self) -> io::Result<()> {
+    /// Breaks if the connection must end soon.
+    fn tick(&mut self) -> ControlFlow<()> {
         if self.allowance.tick(TICK.as_millis() as u64) {
-            return Err(io::Error::new(io::ErrorKind::OutOfMemory, "it holds too much memory for too long"));
+            let why = "the member is short of memory, and this connection has held too much for too long";
+            tracing::warn!(user = self.login.user, "an AMQP client is closed: {why}");
+            self.connection.shut_down(why);
+            return ControlFlow::Break(());
         }
         if self.allowance.is_above_share() {
             self.connection.release_body();
@@ -253,7 +259,7 @@ impl Session {
         if self.output.is_empty() {
             self.output = Vec::new();
         }
-        Ok(())
+        ControlFlow::Continue(())
     }
 
     fn follow_rights(&mut self) {

@@ -16,6 +16,7 @@ use quorate_node::disk_limits::{Capacity, allocated_bytes, device};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use crate::blocking;
 use crate::replica::VirtualHostReplica;
 
 /// The interval between measurements: normally, and while the allowance is at its maximum.
@@ -84,20 +85,22 @@ pub async fn run(cluster: Arc<Cluster>, space: Arc<Space>, mut has_replicas: wat
             let Ok(()) = has_replicas.changed().await else { return };
             continue;
         }
-        let directory = cluster.directory();
-        let hosts = directory.of_kind(GroupKind::VirtualHost).filter_map(|(_, entry)| cluster.host(entry.id));
-        let hosts = Vec::from_iter(hosts);
         let member = Arc::clone(&cluster);
-        let Ok(allowance_bytes) = spawn_blocking(move || plan(&member, &hosts)).await else { return };
+        let Ok(allowance_bytes) = spawn_blocking(move || plan(&member)).await else { return };
         space.allowance_bytes.store(allowance_bytes, Ordering::Relaxed);
         tokio::time::sleep(if allowance_bytes == MAX_ALLOWANCE_BYTES { LONG_INTERVAL } else { INTERVAL })
             .await;
     }
 }
 
-/// Tells the failure detector whether the member is low on space, and returns the allowance.
-fn plan(cluster: &Cluster, hosts: &[Arc<VirtualHostReplica>]) -> u64 {
-    let rooms = measure(cluster, hosts).into_iter().flatten().map(Disk::room_bytes);
+/// Tells the replicas their quotas, and the failure detector whether the member is low on space. Returns the allowance.
+fn plan(cluster: &Cluster) -> u64 {
+    let mut hosts = Vec::new();
+    for (_, entry) in cluster.directory().of_kind(GroupKind::VirtualHost) {
+        let host = cluster.host::<VirtualHostReplica>(entry.id);
+        hosts.extend(host.inspect(|host| host.set_quota_bytes(blocking::quota_for_copies(cluster, entry))));
+    }
+    let rooms = measure(cluster, &hosts).into_iter().flatten().map(Disk::room_bytes);
     let room_bytes = rooms.min().unwrap_or(Some(u64::MAX));
     cluster.node.disk_watch.set_short_of_space(GroupKind::VirtualHost, room_bytes.is_none());
     let allowance =

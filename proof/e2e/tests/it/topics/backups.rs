@@ -140,7 +140,7 @@ fn an_interrupted_restore_is_hidden_and_goes_on(target: &Cluster, folder: &str) 
     assert_eq!(client.delete_topic("gap"), Code::NONE);
     let output = target.run(&[0], &renamed);
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(!output.status.success() && text.contains("Restored no keyspace, bucket, topic"), "{output:?}");
+    assert!(!output.status.success() && text.contains("Restored nothing"), "{output:?}");
     fails(target, &["topic", "show", "gap"], &["the restore of topic gap is unfinished"]);
     target.ok(0, &["topic", "delete", "gap"]);
     target.ok(0, &[&renamed[..], &["--skip-damaged"]].concat());
