@@ -52,16 +52,16 @@ pub type Result<T, E = ClientError> = std::result::Result<T, E>;
 /// Back up the whole cluster to a folder; list, verify and prune backups
 ///
 /// Each backup in the folder is called a run. A run saves the cluster's settings and all keyspaces, access
-/// keys, buckets, topics, caches and virtual hosts, while clients keep working. It copies only the objects and records that
-/// are not yet in the folder.
+/// keys, buckets, topics, caches and virtual hosts, while clients keep working. It copies only the objects
+/// and records that are not yet in the folder.
 #[derive(Debug, Clone, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
 pub struct Backup {
     /// The backup folder, which is created with mode 0700 if needed, or s3://BUCKET/PREFIX of another store
     #[arg(required = true)]
     dir: Option<PathBuf>,
-    /// Save only this keyspace, bucket, topic, cache or vhost, as NAME or KIND/NAME; can be repeated. `app/NAME` is
-    /// an application with all that it owns
+    /// Save only this keyspace, bucket, topic, cache or vhost, as NAME or KIND/NAME; can be repeated.
+    /// `app/NAME` is an application with all that it owns
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
     #[command(subcommand)]

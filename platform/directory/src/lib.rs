@@ -263,8 +263,7 @@ impl Directory {
             }
             DirectoryChange::SetReplicas { id, replicas } => self.settings_mut(*id)?.replicas = *replicas,
             &DirectoryChange::SetGroup { id, replicas, quota_bytes } => {
-                let settings = self.settings_mut(id)?;
-                *settings = GroupSettings { replicas, quota_bytes, ..*settings };
+                self.set_group(id, replicas, quota_bytes)?
             }
             DirectoryChange::CreateCache { name, settings, cache, write_quorum, replicas } => {
                 self.create_cache(name, settings, *cache, *write_quorum, founders(replicas, voters))?;
@@ -301,6 +300,12 @@ impl Directory {
         self.forget_removed_pins();
         self.forget_removed_trash();
         self.assign_positions();
+        Ok(())
+    }
+
+    fn set_group(&mut self, id: u32, replicas: u32, quota_bytes: u64) -> Result<(), Error> {
+        let settings = self.settings_mut(id)?;
+        *settings = GroupSettings { replicas, quota_bytes, ..*settings };
         Ok(())
     }
 

@@ -128,8 +128,8 @@ impl Grant {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credential {
-    /// The user name in etcd, Kafka, Redis and AMQP, and the id of the access key in S3: `app.NAME.RANDOM`. It
-    /// never gets another secret, so a session is valid for as long as its login exists.
+    /// The user name in etcd, Kafka, Redis and AMQP, and the id of the access key in S3: `app.NAME.RANDOM`.
+    /// It never gets another secret, so a session is valid for as long as its login exists.
     pub login: String,
     pub secret: Secret,
 }

@@ -51,7 +51,8 @@ pub enum Kind {
     FileTunnel = 9,
     /// The rest of the connection carries the sessions of many clients, in order. Needs cluster level 6.
     SessionTunnel = 10,
-    /// The rest of the connection carries whole connections of clients, as streams of HTTP/2. Needs cluster level 7.
+    /// The rest of the connection carries whole connections of clients, as streams of HTTP/2. Needs cluster
+    /// level 7.
     StreamTunnel = 11,
 }
 

@@ -1,5 +1,5 @@
-//! The file of a virtual host in a backup: a sequence of [records](SavedRecord), each preceded by its length as
-//! a big-endian `u32`.
+//! The file of a virtual host in a backup: a sequence of [records](SavedRecord), each preceded by its length
+//! as a big-endian `u32`.
 
 use bytes::{Buf, BytesMut};
 use quorate_node::cluster::export::{Format, PART_BYTES, Written};

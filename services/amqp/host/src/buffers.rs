@@ -2,8 +2,8 @@
 //! bodies of deliveries. The virtual hosts share the member's account, and their connections share theirs.
 //!
 //! A connection that is above its share is not read, and gets no large body. If all such connections waited
-//! with half a message, none would finish. So one of each virtual host at a time gets the *overdraft*, and goes
-//! on anyway.
+//! with half a message, none would finish. So one of each virtual host at a time gets the *overdraft*, and
+//! goes on anyway.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ const GUARANTEED_BYTES: usize = 256 << 10;
 const OVERDRAFT_TIMEOUT_MS: u64 = 10_000;
 const MIN_BYTES_PER_MS: usize = 256;
 
-/// A connection is closed when it has been above its share for this long, unless it has or awaits the overdraft.
+/// A connection is closed when it has been above its share for this long, unless it has or awaits the
+/// overdraft.
 const EXCESS_TIMEOUT_MS: u64 = 60_000;
 
 /// The memory of the connections to one virtual host.
@@ -79,7 +80,8 @@ impl Allowance {
         !self.is_above_share() || self.incoming_bytes < GUARANTEED_BYTES || self.overdraft.is_some()
     }
 
-    /// Returns true if a message of this size may be read for a delivery now. It counts until the next update.
+    /// Returns true if a message of this size may be read for a delivery now. It counts until the next
+    /// update.
     pub fn admit_body(&mut self, bytes: usize) -> bool {
         self.is_body_refused =
             bytes > GUARANTEED_BYTES && self.overdraft.is_none() && !self.charge.try_grow(bytes);

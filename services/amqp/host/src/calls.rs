@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use quorate_amqp_wire::{Method, ShortString};
 use quorate_feed::FeedId;
 use quorate_kv::DirectoryEntry;
 use quorate_node::Cluster;
@@ -10,14 +9,11 @@ use quorate_node::groups::GroupId;
 use quorate_node::replica::apply::KindHost;
 use quorate_node::replica::proposals::ProposalError;
 use quorate_node::rpc::{CallError, Interface};
-use quorate_protocol::layout;
-use quorate_queues::{
-    BindingSummary, Census, ImportOutcome, ImportStep, Message, QueueSummary, Report, VirtualHost,
-};
+use quorate_queues::{Message, Report, VirtualHost};
 use quorate_storage::Store;
 
 use crate::replica::VirtualHostReplica;
-use crate::service::AmqpService;
+pub use crate::requests::{Error, Peeked, QueueDetails, Request, Response, Summary};
 use crate::{blocking, directory, operator};
 
 const MAX_QUEUES: usize = 1_000;
@@ -28,97 +24,6 @@ const MAX_PEEKED_BODY_BYTES: usize = 64 << 10;
 
 /// A list in an answer ends with the item that reaches this size. For messages, that is what is read.
 const MAX_LIST_BYTES: usize = 1 << 20;
-
-#[derive(Clone, Debug, PartialEq)]
-pub enum Request {
-    Report(FeedId),
-    /// Is answered from the replica as it is, so that a quiescent group stays so.
-    Summary,
-    Queues {
-        after: String,
-    },
-    Queue {
-        name: String,
-        messages: u32,
-    },
-    Method(Method),
-    Publish(Message),
-    Move {
-        from: ShortString,
-        to: ShortString,
-        count: u32,
-    },
-    Import {
-        step: ImportStep,
-        bytes: u64,
-    },
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub enum Response {
-    Done,
-    Summary(Summary),
-    Queues { queues: Vec<QueueSummary>, has_more: bool },
-    Queue(Option<QueueDetails>),
-    Method(Method),
-    Imported(ImportOutcome),
-    Moved(u64),
-}
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Summary {
-    pub census: Census,
-    pub messages: u64,
-    pub bytes: u64,
-    pub block_reason: Option<String>,
-    pub is_restoring: bool,
-}
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct QueueDetails {
-    pub summary: QueueSummary,
-    pub bindings: Vec<BindingSummary>,
-    pub messages: Vec<Peeked>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Peeked {
-    /// The body may be cut short.
-    pub message: Message,
-    pub body_bytes: u64,
-    pub is_redelivered: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, thiserror::Error)]
-pub enum Error {
-    /// Nothing was done.
-    #[error("{0}")]
-    Unavailable(String),
-    #[error("the virtual host did not answer in time, and may still carry out the request")]
-    OutcomeUnknown,
-    /// With a reply code of AMQP.
-    #[error("{text}")]
-    Refused { code: u32, text: String },
-    #[error("no queue takes the message: check the queue's name, or the exchange's bindings")]
-    Unroutable,
-    #[error("{0}")]
-    Full(String),
-}
-
-layout!(enum Request "virtual host: request" {
-    0 => Report(feed), 1 => Summary, 2 => Queues { after }, 3 => Queue { name, messages }, 4 => Method(method),
-    5 => Publish(message), 6 => Import { step, bytes }, 7 => Move { from, to, count },
-});
-layout!(enum Response "virtual host: response" {
-    0 => Done, 1 => Summary(summary), 2 => Queues { queues, has_more }, 3 => Queue(details), 4 => Method(method),
-    5 => Imported(outcome), 6 => Moved(count),
-});
-layout!(struct Summary { census, messages, bytes, block_reason, is_restoring });
-layout!(struct QueueDetails { summary, bindings, messages });
-layout!(struct Peeked { message, body_bytes, is_redelivered });
-layout!(enum Error "virtual host: error" {
-    0 => Unavailable(why), 1 => OutcomeUnknown, 2 => Refused { code, text }, 3 => Unroutable, 4 => Full(why),
-});
 
 pub(crate) struct Calls;
 
@@ -151,27 +56,20 @@ pub(crate) fn report(cluster: &Arc<Cluster>, host: &VirtualHostReplica, feed: Fe
     }
 }
 
-impl AmqpService {
-    /// Sends a request to this member's replica, or else to another.
-    ///
-    /// # Errors
-    /// Fails if no replica answers, or if the virtual host refuses the request.
-    pub async fn call(&self, entry: &DirectoryEntry, request: Request) -> Result<Response, Error> {
-        let cluster = Arc::clone(&self.cluster);
-        let entry = entry.clone();
-        // The call gets a task of its own, because it must not be dropped early.
-        let called = self.cluster.node.runtime.spawn(async move {
-            let request = (entry.id, request);
-            if directory::local_replica(&cluster, &entry).is_some() {
-                return answer(cluster, request).await;
-            }
-            cluster.call_replica::<Calls>(&entry, &request).await.map_err(|error| match error {
-                CallError::NoAnswer => Error::OutcomeUnknown,
-                _ => unavailable("no member with a replica of the virtual host answers"),
-            })?
-        });
-        called.await.unwrap_or(Err(Error::OutcomeUnknown))
+/// Sends a request to this member's replica, or else to another. The call must not be dropped early.
+pub(crate) async fn call(
+    cluster: Arc<Cluster>,
+    entry: DirectoryEntry,
+    request: Request,
+) -> Result<Response, Error> {
+    let request = (entry.id, request);
+    if directory::local_replica(&cluster, &entry).is_some() {
+        return answer(cluster, request).await;
     }
+    cluster.call_replica::<Calls>(&entry, &request).await.map_err(|error| match error {
+        CallError::NoAnswer => Error::OutcomeUnknown,
+        _ => unavailable("no member with a replica of the virtual host answers"),
+    })?
 }
 
 pub(crate) async fn answer(
@@ -219,7 +117,9 @@ fn failed() -> Error {
 
 pub(crate) fn summary(cluster: &Cluster, host: &VirtualHostReplica) -> Result<Summary, Error> {
     let state = host.read().ok_or_else(failed)?;
-    let (usage, census, is_restoring) = (state.usage(), state.census(), state.is_restoring());
+    let usage = state.usage();
+    let census = state.census();
+    let is_restoring = state.is_restoring();
     drop(state);
     let directory = cluster.directory();
     let entry = directory::find(&directory, &host.name).filter(|entry| entry.id == host.replica.id);

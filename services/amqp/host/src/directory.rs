@@ -1,12 +1,14 @@
 //! Finds and creates virtual hosts.
 //!
-//! A name in the directory is a DNS label. So the virtual host that clients call `/` is named `default` there.
+//! A name in the directory is a DNS label. So the virtual host that clients call `/` is named `default`
+//! there.
 
 use std::sync::Arc;
 
 use quorate_group::cluster::placement;
 use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, levels};
 use quorate_node::Cluster;
+use quorate_node::groups::GroupId;
 
 use crate::replica::VirtualHostReplica;
 
@@ -44,6 +46,12 @@ pub fn find<'a>(directory: &'a Directory, name: &str) -> Option<&'a DirectoryEnt
 pub(crate) fn local_replica(cluster: &Cluster, entry: &DirectoryEntry) -> Option<Arc<VirtualHostReplica>> {
     let is_serving = entry.serving().any(|member| member == cluster.member());
     cluster.host::<VirtualHostReplica>(entry.id).filter(|host| is_serving && !host.replica.is_withdrawn())
+}
+
+/// Like [`local_replica`], but finds the virtual host by its group, unless it is in the trash.
+pub(crate) fn serving_replica(cluster: &Cluster, group: GroupId) -> Option<Arc<VirtualHostReplica>> {
+    let name = &cluster.host::<VirtualHostReplica>(group)?.name;
+    local_replica(cluster, find(&cluster.directory(), name).filter(|entry| entry.id == group)?)
 }
 
 /// # Errors

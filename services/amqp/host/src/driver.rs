@@ -5,13 +5,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_config::Config;
 use quorate_feed::FeedId;
 use quorate_node::Cluster;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::feed::{Connections, RESTORING};
-use crate::replica::{FEED_ELECTION_TIMEOUTS, VirtualHostReplica};
+use crate::replica::{FEED_ELECTION_TIMEOUTS, VirtualHostReplica, election_ticks};
 use crate::space::Space;
 use crate::{blocking, calls, directory};
 
@@ -26,10 +25,6 @@ const LINGER: Duration = Duration::from_secs(10);
 
 /// How often entries that wait for a checkpoint ask again.
 const PACING_INTERVAL: Duration = Duration::from_millis(5);
-
-pub fn election_ticks(config: &Config) -> u32 {
-    config.election_timeout_ms.div_ceil(TICK.as_millis() as u64).try_into().unwrap_or(u32::MAX)
-}
 
 pub async fn run(cluster: Weak<Cluster>, host: Arc<VirtualHostReplica>, space: Arc<Space>) {
     loop {

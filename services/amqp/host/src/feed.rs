@@ -1,8 +1,8 @@
 //! Joins a member's connections to one virtual host. They pass actions in through their [`Link`], and the
 //! replica's outputs come back as [`Mail`].
 //!
-//! The [feed](quorate_feed) opens with the first connection. The [driver](crate::driver) proposes its entries.
-//! Lock the state before the feed.
+//! The [feed](quorate_feed) opens with the first connection. The [driver](crate::driver) proposes its
+//! entries. Lock the state before the feed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +15,7 @@ use quorate_queues::{Action, Output, VirtualHost};
 use quorate_storage::Store;
 use tokio::sync::Notify;
 
-use crate::driver;
-use crate::replica::VirtualHostReplica;
+use crate::replica::{VirtualHostReplica, election_ticks};
 
 pub const RESTORING: &str = "the virtual host is being restored from a backup";
 
@@ -158,7 +157,7 @@ impl Link {
                 Phase::Closed(why) => return Err(why),
                 Phase::Unused => {
                     let member = NodeId(host.replica.member());
-                    let timeout_ticks = driver::election_ticks(&host.replica.node.config);
+                    let timeout_ticks = election_ticks(&host.replica.node.config);
                     let multiplexer = Multiplexer::new(member, entropy(), state.feeds(), timeout_ticks);
                     *phase = Phase::InUse(Connections {
                         multiplexer,

@@ -13,15 +13,16 @@ use quorate_node::descriptors::ConnectionBudget;
 use quorate_node::groups::GroupId;
 use quorate_node::ports::socket::Socket;
 use quorate_node::ports::{Accepted, Frontend};
-use quorate_node::{NodeContext, Task};
+use quorate_node::{Cluster, NodeContext, Task};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::directory::{self, DEFAULT_NAME};
 use crate::login::{self, Login};
-use crate::relay;
-use crate::service::{AmqpService, LISTEN_FLAG};
+use crate::relay::{self, Relay};
 use crate::session::{Opening, Session};
+
+pub const LISTEN_FLAG: &str = "listen-amqp-urls";
 
 /// The maximum number of connections that have not logged in. Each can make the member hold about 16 KB.
 const MAX_STRANGERS: usize = 4096;
@@ -49,7 +50,8 @@ pub fn connections(node: &NodeContext) -> Arc<Connections> {
 }
 
 pub struct AmqpFrontend {
-    pub service: Arc<AmqpService>,
+    pub cluster: Arc<Cluster>,
+    pub relay: Relay,
     pub connections: Arc<Connections>,
 }
 
@@ -75,7 +77,7 @@ impl Frontend for AmqpFrontend {
             socket.limit_unsent(MAX_UNSENT_BYTES);
             let mut handshake = Handshake::new(Identity::default());
             info.certificate_name.iter().for_each(|name| handshake.offer_certificate(name.clone()));
-            let opening = Opener { service: &self.service, client: &client, handshake, login: None };
+            let opening = Opener { frontend: &self, client: &client, handshake, login: None };
             let opened = tokio::select! {
                 opened = opening.run(&mut socket) => opened,
                 () = open.closing() => return,
@@ -95,7 +97,7 @@ impl Frontend for AmqpFrontend {
 }
 
 struct Opener<'a> {
-    service: &'a Arc<AmqpService>,
+    frontend: &'a AmqpFrontend,
     client: &'a Client,
     handshake: Handshake,
     login: Option<Login>,
@@ -140,7 +142,7 @@ impl Opener<'_> {
 
     async fn log_in(&mut self, user: &str, password: &[u8], out: &mut Vec<u8>) {
         let password = (!self.handshake.uses_certificate()).then_some(password);
-        match Login::check(&self.service.cluster, user, password).await {
+        match Login::check(&self.frontend.cluster, user, password).await {
             Ok(login) => {
                 self.client.set_standing(Standing::Known);
                 self.login = Some(login);
@@ -159,12 +161,12 @@ impl Opener<'_> {
         let group = self.admit(&login, given).await?;
         let opening = Opening {
             group,
-            member: self.service.cluster.member(),
+            member: self.frontend.cluster.member(),
             login,
             settings,
             input: input.to_vec().into(),
         };
-        let deadline = Instant::now() + self.service.cluster.node.request_timeout();
+        let deadline = Instant::now() + self.frontend.cluster.node.request_timeout();
         loop {
             match self.find_replica(directory::name_for(given), &opening).await {
                 Err(why) if Instant::now() >= deadline => return Err(Refusal::Unavailable(why)),
@@ -177,7 +179,7 @@ impl Opener<'_> {
     /// Checks the rights and the quota, and finds the virtual host. The first client creates `/`, or its
     /// application's own virtual host.
     async fn admit(&self, login: &Login, given: &str) -> Result<GroupId, Refusal> {
-        let cluster = &self.service.cluster;
+        let cluster = &self.frontend.cluster;
         let name = directory::name_for(given);
         let auth = cluster.users().ok_or_else(|| Refusal::Unavailable("the member stops".into()))?;
         let Some(privilege) = login.privilege(&auth, name) else {
@@ -210,17 +212,17 @@ impl Opener<'_> {
 
     /// Returns why no replica takes the connection, if none does.
     async fn find_replica(&self, name: &str, opening: &Opening) -> Result<Destination, String> {
-        let cluster = &self.service.cluster;
-        let mut why = match Session::open(self.service, opening.clone()) {
+        let cluster = &self.frontend.cluster;
+        let mut why = match Session::open(cluster, opening.clone()) {
             Ok(session) => return Ok(Destination::Here(Box::new(session))),
-            Err(why) if self.service.serving_replica(opening.group).is_some() => why.to_owned(),
+            Err(why) if directory::serving_replica(cluster, opening.group).is_some() => why.to_owned(),
             Err(_) => "no member with a replica answers".to_owned(),
         };
         let directory = cluster.directory();
         let entry = directory::find(&directory, name).ok_or("it has been deleted")?;
         let mut members = by_preference(entry, cluster.member());
         while let Some(member) = cluster.node.peers.take_replica(entry.id, &mut members) {
-            match self.service.relay.open(member, opening).await {
+            match self.frontend.relay.open(member, opening).await {
                 Ok(stream) => return Ok(Destination::Elsewhere(stream, opening.settings)),
                 Err(error) => why = error.to_string(),
             }

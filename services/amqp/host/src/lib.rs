@@ -11,7 +11,7 @@
 //! | `feed`, `driver` | joins the connections to the log, and runs the feed's timers |
 //! | `replica`, `blocking`, `space` | hosts the state, says why publishers must wait, and watches the disks |
 //! | `clock` | the time for TTLs and delays |
-//! | [`calls`], `operator`, [`backup`] | answers the administration, on a member with a replica |
+//! | [`calls`], `requests`, `operator`, [`backup`] | answers the administration, on a member with a replica |
 #![forbid(unsafe_code)]
 
 pub mod backup;
@@ -30,8 +30,10 @@ mod metrics;
 mod operator;
 mod relay;
 mod replica;
+mod requests;
 mod service;
 mod session;
 mod space;
 
-pub use service::{AmqpBuilder, AmqpService, LISTEN_FLAG};
+pub use frontend::LISTEN_FLAG;
+pub use service::{AmqpBuilder, AmqpService};

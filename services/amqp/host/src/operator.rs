@@ -9,9 +9,9 @@ use quorate_amqp_wire::{Method, ShortString};
 use quorate_queues::{Action, Delivery, Message, Operation, Reply, Settlement};
 use tokio::time::{Instant, timeout_at};
 
-use crate::calls::Error;
 use crate::feed::Link;
 use crate::replica::VirtualHostReplica;
+use crate::requests::Error;
 
 const CHANNEL: u16 = 1;
 

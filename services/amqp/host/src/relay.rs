@@ -22,15 +22,14 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use quorate_amqp::Settings;
-use quorate_node::NodeContext;
 use quorate_node::peers::tunnel::{Purpose, Tunnel};
 use quorate_node::ports::socket::Socket;
+use quorate_node::{Cluster, NodeContext};
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Reader, Writer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
-use crate::service::AmqpService;
 use crate::session::{Opening, STOP_TIMEOUT, Session};
 
 /// What a stream that is not read can hold in each direction, at each end.
@@ -186,12 +185,12 @@ async fn stalled(settings: Settings, has_moved: &AtomicBool) -> Option<()> {
 }
 
 /// Serves the streams of a tunnel that another member has opened.
-pub async fn serve(service: Arc<AmqpService>, tunnel: Tunnel) -> io::Result<()> {
-    let node = Arc::clone(&service.cluster.node);
+pub async fn serve(cluster: Arc<Cluster>, tunnel: Tunnel) -> io::Result<()> {
+    let node = Arc::clone(&cluster.node);
     let accept = hyper::service::service_fn(move |request: Request<Incoming>| {
-        let service = Arc::clone(&service);
+        let cluster = Arc::clone(&cluster);
         tokio::spawn(async move {
-            let ended = serve_stream(&service, request).await;
+            let ended = serve_stream(&cluster, request).await;
             tracing::debug!("a relayed AMQP connection ends: {ended:?}");
         });
         std::future::ready(Ok::<_, Infallible>(Response::new(Empty::<Bytes>::new())))
@@ -211,12 +210,12 @@ pub async fn serve(service: Arc<AmqpService>, tunnel: Tunnel) -> io::Result<()> 
         .map_err(io::Error::other)
 }
 
-async fn serve_stream(service: &AmqpService, request: Request<Incoming>) -> io::Result<()> {
+async fn serve_stream(cluster: &Arc<Cluster>, request: Request<Incoming>) -> io::Result<()> {
     let mut stream = TokioIo::new(hyper::upgrade::on(request).await.map_err(io::Error::other)?);
     let opening: Opening = Reader::whole(receive(&mut stream).await?).map_err(io::Error::other)?;
-    let node = &service.cluster.node;
+    let node = &cluster.node;
     let failure = node.peers.failure_of(NodeId(opening.member));
-    let opened = Session::open(service, opening);
+    let opened = Session::open(cluster, opening);
     send(&mut stream, opened.as_ref().map_or_else(|why| why.as_bytes(), |_| &[])).await?;
     let Ok(session) = opened else { return Ok(()) };
     tokio::select! {

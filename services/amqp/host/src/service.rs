@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quorate_amqp_wire::ShortString;
 use quorate_budget::Account;
 use quorate_config::Config;
-use quorate_kv::{Directory, GroupKind, original_name};
+use quorate_kv::{Directory, DirectoryEntry, GroupKind, original_name};
 use quorate_node::cluster::export::Exports;
 use quorate_node::cluster::{Cause, Hosted, Job, NewReplica, Refusals, ServiceBuilder};
 use quorate_node::groups::GroupId;
@@ -25,15 +25,13 @@ use tokio::task::AbortHandle;
 
 use crate::backup::FileFormat;
 use crate::buffers::{self, Buffers};
-use crate::calls::{self, Calls};
+use crate::calls::{self, Calls, Error, Request, Response};
 use crate::clock::{self, Clock};
-use crate::frontend::{self, AmqpFrontend};
+use crate::frontend::{self, AmqpFrontend, LISTEN_FLAG};
 use crate::relay::{self, Relay};
 use crate::replica::VirtualHostReplica;
 use crate::space::{self, Space};
-use crate::{blocking, directory, driver, metrics};
-
-pub const LISTEN_FLAG: &str = "listen-amqp-urls";
+use crate::{blocking, driver, metrics};
 
 /// How often a stopping member checks whether its feeds have ended.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(5);
@@ -60,13 +58,12 @@ impl ServiceBuilder for AmqpBuilder {
             clock: Arc::default(),
             has_replicas: watch::Sender::new(false),
             workers: Mutex::default(),
-            relay: Relay::new(&cluster.node),
         })
     }
 }
 
 pub struct AmqpService {
-    pub(crate) cluster: Arc<Cluster>,
+    cluster: Arc<Cluster>,
     pub exports: Arc<Exports<FileFormat>>,
     buffers: Account,
     space: Arc<Space>,
@@ -74,18 +71,17 @@ pub struct AmqpService {
     /// Without replicas, the workers have no timers.
     has_replicas: watch::Sender<bool>,
     workers: Mutex<Vec<AbortHandle>>,
-    pub(crate) relay: Relay,
 }
 
 impl AmqpService {
-    /// Returns this member's replica, if it is fit to serve clients and its virtual host is not in the trash.
-    pub(crate) fn serving_replica(&self, group: GroupId) -> Option<Arc<VirtualHostReplica>> {
-        let name = &self.cluster.host::<VirtualHostReplica>(group)?.name;
-        let directory = self.cluster.directory();
-        directory::local_replica(
-            &self.cluster,
-            directory::find(&directory, name).filter(|it| it.id == group)?,
-        )
+    /// Sends a request to this member's replica of a virtual host, or else to another.
+    ///
+    /// # Errors
+    /// Fails if no replica answers, or if the virtual host refuses the request.
+    pub async fn call(&self, entry: &DirectoryEntry, request: Request) -> Result<Response, Error> {
+        // A task of its own keeps the call from being dropped early.
+        let call = calls::call(Arc::clone(&self.cluster), entry.clone(), request);
+        self.cluster.node.runtime.spawn(call).await.unwrap_or(Err(Error::OutcomeUnknown))
     }
 
     /// Returns the replicas on this member of the virtual hosts that are not in the trash.
@@ -111,12 +107,14 @@ impl Service for AmqpService {
             clock::run(Arc::clone(&self.cluster), Arc::clone(&self.clock), self.has_replicas.subscribe());
         let workers: [Worker; 2] = [("amqp-space", Box::pin(plan)), ("amqp-clock", Box::pin(follow))];
         self.workers.lock().extend(workers.map(|worker| node.spawn_when_ready(&node.runtime, worker)));
-        let service = Arc::clone(&self);
-        let take =
-            move |tunnel| _ = service.cluster.node.runtime.spawn(relay::serve(Arc::clone(&service), tunnel));
+        let cluster = Arc::clone(&self.cluster);
+        let take = move |tunnel| _ = cluster.node.runtime.spawn(relay::serve(Arc::clone(&cluster), tunnel));
         node.peers.set_tunnels(Purpose::Streams, Some(Box::new(take)));
-        let frontend =
-            Arc::new(AmqpFrontend { service: Arc::clone(&self), connections: frontend::connections(node) });
+        let frontend = Arc::new(AmqpFrontend {
+            cluster: Arc::clone(&self.cluster),
+            relay: Relay::new(node),
+            connections: frontend::connections(node),
+        });
         ports.into_iter().flatten().for_each(|port| _ = opener.open(port, Arc::clone(&frontend) as _));
         Vec::new()
     }

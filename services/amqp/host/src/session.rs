@@ -22,9 +22,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until};
 
 use crate::buffers::Allowance;
+use crate::directory;
 use crate::feed::Link;
 use crate::login::Login;
-use crate::service::AmqpService;
 
 const TICK: Duration = Duration::from_millis(500);
 
@@ -76,10 +76,10 @@ pub struct Session {
 impl Session {
     /// # Errors
     /// Returns why this member cannot serve the connection now.
-    pub fn open(service: &AmqpService, opening: Opening) -> Result<Session, &'static str> {
+    pub fn open(cluster: &Arc<Cluster>, opening: Opening) -> Result<Session, &'static str> {
         let Opening { group, member, login, settings, input } = opening;
-        let cluster = &service.cluster;
-        let link = Link::open(&service.serving_replica(group).ok_or("the member has no replica")?)?;
+        let link =
+            Link::open(&directory::serving_replica(cluster, group).ok_or("the member has no replica")?)?;
         let auth = cluster.users().ok_or("the member stops")?;
         let privilege = login.privilege(&auth, &link.host.name).ok_or("the user's rights have changed")?;
         let mut connection = Connection::new(settings, cluster.node.now_ms());
@@ -142,7 +142,9 @@ impl Session {
                     overdraft = None;
                     self.allowance.overdraw(permit);
                 }
-                Some(()) = async { Some(sleep_until(self.paused_until?).await) } => self.paused_until = None,
+                () = sleep_until(self.paused_until.unwrap_or_else(Instant::now)), if self.paused_until.is_some() => {
+                    self.paused_until = None;
+                }
                 _ = &mut stop, if !must_stop => must_stop = true,
                 () = &mut timer => {
                     if is_stopping {

@@ -1,8 +1,9 @@
 //! Keeps virtual hosts from filling a member's disks, since a member stops if it cannot extend a file.
 //!
 //! The reserve that a member always keeps free is too small for publishers: they can write more before they
-//! are blocked. So the disk counts as low on space as soon as it lacks the room for that, and for what the log
-//! and the next checkpoints still need. Before that, the [allowance](Space::allowance_bytes) slows them down.
+//! are blocked. So the disk counts as low on space as soon as it lacks the room for that, and for what the
+//! log and the next checkpoints still need. Before that, the [allowance](Space::allowance_bytes) slows them
+//! down.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -59,7 +60,8 @@ struct Disk {
 }
 
 impl Space {
-    /// Returns the size of a virtual host's log since its last checkpoint at which this member's entries wait.
+    /// Returns the size of a virtual host's log since its last checkpoint at which this member's entries
+    /// wait.
     pub fn allowance_bytes(&self) -> u64 {
         self.allowance_bytes.load(Ordering::Relaxed)
     }
@@ -93,7 +95,8 @@ pub async fn run(cluster: Arc<Cluster>, space: Arc<Space>, mut has_replicas: wat
     }
 }
 
-/// Tells the replicas their quotas, and the failure detector whether the member is low on space. Returns the allowance.
+/// Tells the replicas their quotas, and the failure detector whether the member is low on space. Returns the
+/// allowance.
 fn plan(cluster: &Cluster) -> u64 {
     let mut hosts = Vec::new();
     for (_, entry) in cluster.directory().of_kind(GroupKind::VirtualHost) {

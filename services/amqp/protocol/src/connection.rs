@@ -34,8 +34,8 @@ pub use transactions::{MAX_TRANSACTION_BYTES, MAX_TRANSACTION_OPERATIONS};
 /// time to read why it is closed.
 pub const CLOSE_TIMEOUT_MS: u64 = 30_000;
 
-/// A blocked connection gets a heartbeat this often, even if it has asked for none. Since it is not read, only a
-/// failed write shows that its client has gone.
+/// A blocked connection gets a heartbeat this often, even if it has asked for none. Since it is not read,
+/// only a failed write shows that its client has gone.
 const PROBE_INTERVAL_MS: u64 = 2_000;
 
 const MAX_PENDING_WEIGHT: usize = 1 << 20;

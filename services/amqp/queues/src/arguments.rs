@@ -77,7 +77,8 @@ pub fn check_equivalent(
     received: &Table,
     current: &Table,
 ) -> Result<(), Exception> {
-    let (received, current) = (received.get(name), current.get(name));
+    let received = received.get(name);
+    let current = current.get(name);
     if let Some((received, current)) =
         received.and_then(Value::as_integer).zip(current.and_then(Value::as_integer))
     {

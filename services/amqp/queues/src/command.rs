@@ -7,7 +7,7 @@ use quorate_amqp_wire::{Exception, Method, Properties, ShortString};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
-use crate::state::transfer::ImportStep;
+use crate::import::ImportStep;
 
 /// What an action weighs besides its variable parts.
 const ACTION_OVERHEAD_BYTES: usize = 128;

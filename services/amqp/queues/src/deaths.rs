@@ -28,7 +28,8 @@ pub struct Death<'a> {
 impl Death<'_> {
     /// Returns the dead letter of a message.
     pub fn letter(&self, stored: Stored, route: &DeadLetterRoute) -> Stored {
-        let (message, has_died) = (&stored.message, stored.is_dead_letter);
+        let message = &stored.message;
+        let has_died = stored.is_dead_letter;
         let headers = message.properties.headers();
         let is_same = |death: &Fields| {
             text(*death, "queue") == self.queue && text(*death, "reason") == self.reason.name()

@@ -17,6 +17,7 @@ mod command;
 mod deaths;
 mod delay;
 mod drops;
+mod import;
 mod kind;
 pub mod limits;
 mod matching;
@@ -27,8 +28,9 @@ mod stored;
 
 pub use command::{Action, Command, Entry, Message, Operation, Settlement, short};
 pub use drops::DropReason;
+pub use import::{ImportOutcome, ImportStep, SavedRecord};
 pub use kind::{Report, VirtualHostKind};
 pub use output::{Delivery, MessageId, Output, Reply, Request};
 pub use state::inspection::{BindingSummary, Census, QueueSummary};
-pub use state::transfer::{Export, ImportOutcome, ImportStep, SavedRecord};
+pub use state::transfer::Export;
 pub use state::{REPLY_TO, Usage, VirtualHost};

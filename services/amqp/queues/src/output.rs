@@ -6,7 +6,7 @@ use quorate_feed::Feed;
 use quorate_protocol::layout;
 
 use crate::command::Message;
-use crate::state::transfer::ImportOutcome;
+use crate::import::ImportOutcome;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {

@@ -35,8 +35,9 @@ impl KindFlags {
 /// Restore a backup made by `quorate backup` into a new, running cluster, or restore single keyspaces,
 /// buckets, topics, caches and virtual hosts
 ///
-/// Nothing is overwritten: a keyspace, bucket, cache or virtual host that already has other content, and a topic that
-/// exists, are skipped and reported. If the restore is interrupted, run the same command again to continue.
+/// Nothing is overwritten: a keyspace, bucket, cache or virtual host that already has other content, and a
+/// topic that exists, are skipped and reported. If the restore is interrupted, run the same command again to
+/// continue.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Restore {
     #[command(flatten)]

@@ -11,15 +11,15 @@ fn every_member_of_five_serves_every_queue() {
     let mut clients = Vec::from_iter((0..5).map(|at| connect(&cluster, at)));
     let holders = replicas(&cluster);
     assert_eq!(holders.len(), 3);
-    for at in 0..5 {
+    for (at, client) in clients.iter_mut().enumerate() {
         let queue = &format!("from-{at}");
         // The sizes range from no body frame to more than a connection's credit.
         let bodies = [0, 1, 1_000, 200_000, 3 << 20, 2].map(|bytes| vec![b'a' + at as u8; bytes]);
-        clients[at].declare(queue).expect("a queue");
+        client.declare(queue).expect("a queue");
         for body in &bodies {
-            clients[at].publish("", queue, &Properties::default(), body).expect("sent");
+            client.publish("", queue, &Properties::default(), body).expect("sent");
         }
-        clients[at].await_confirms().expect("confirmed");
+        client.await_confirms().expect("confirmed");
         let mut consumer = connect(&cluster, (at + 1) % 5);
         consumer.consume(queue, 0).expect("a consumer");
         for body in &bodies {
@@ -29,7 +29,7 @@ fn every_member_of_five_serves_every_queue() {
         }
         consumer.close().expect("closed");
         assert_eq!(json(&cluster, at, &format!("queue show {queue}"))["unacknowledged"], 0);
-        assert_holds(&mut clients[at], queue, &[]);
+        assert_holds(client, queue, &[]);
     }
     let relays = Vec::from_iter((0..5).filter(|at| !holders.contains(at)));
     the_end_of_a_relay_returns_its_deliveries(&mut cluster, holders[0], [relays[0], relays[1]]);

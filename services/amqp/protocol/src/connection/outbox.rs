@@ -1,5 +1,6 @@
 //! The replies that a connection has not yet written. A delivery's message is read only when its turn comes,
-//! so a client that does not read keeps at most one body in its member's memory, and even that can be released.
+//! so a client that does not read keeps at most one body in its member's memory, and even that can be
+//! released.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

@@ -21,7 +21,8 @@ fn export(cluster: &Cluster) -> Option<Vec<SavedRecord>> {
     (!export.is_partial()).then_some(records)
 }
 
-/// The backup has the queue `q` with a consumed, an unacknowledged and a ready message, and an exclusive queue.
+/// The backup has the queue `q` with a consumed, an unacknowledged and a ready message, and an exclusive
+/// queue.
 fn backup() -> Vec<SavedRecord> {
     let mut cluster = Cluster::new(3);
     let client = cluster.connect(2);

@@ -68,7 +68,8 @@ fn a_message_behind_the_head_expires_although_its_group_has_no_connections() {
 #[test]
 fn waiting_for_a_deadline_takes_no_entries_and_leaves_no_keys() {
     let (mut cluster, client) = Cluster::with_queues([declare_with("q", [("x-message-ttl", I32(60_000))])]);
-    let (entries, keys) = (cluster.log.len(), cluster.members[0].state.store().key_count());
+    let entries = cluster.log.len();
+    let keys = cluster.members[0].state.store().key_count();
     cluster.publish(client, "q", ["a", "b"]);
     cluster.run_for(200);
     // The publishes, their start and their end.

@@ -102,7 +102,8 @@ fn copies_of_delayed_messages_wait_in_order_for_room_or_end_with_their_exchange(
     for exchange in ["kept", "deleted"] {
         cluster.call(client, declare_delaying(exchange, "fanout"));
         cluster.call(client, bind("dead", exchange, ""));
-        let (source, destination) = (short("amq.fanout"), short(exchange));
+        let source = short("amq.fanout");
+        let destination = short(exchange);
         cluster.call(client, ExchangeBind { source, destination, ..Default::default() });
     }
     let delayed = Properties::default().with_headers(&table([("x-delay", I32(500))]));

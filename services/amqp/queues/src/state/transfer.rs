@@ -1,7 +1,7 @@
 //! Backup and restore. A backup has the records of one checkpoint, in the order in which they were written.
 //!
-//! A restore writes them to an empty virtual host, page by page, and loads them at its end. It then closes the
-//! saved connections, so their unacknowledged deliveries become ready again. Until then no feed is open.
+//! A restore writes them to an empty virtual host, page by page, and loads them at its end. It then closes
+//! the saved connections, so their unacknowledged deliveries become ready again. Until then no feed is open.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,45 +15,7 @@ use quorate_protocol::layout;
 use super::execution::STANDARD_EXCHANGES;
 use super::{Content, Replies, VirtualHost, keys};
 use crate::command::Entry;
-
-/// A change of the store, as a backup has it. No value deletes the key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SavedRecord {
-    key: Bytes,
-    value: Option<Bytes>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ImportStep {
-    /// `origin` identifies the backup. What an unfinished restore has written is discarded.
-    Begin {
-        origin: Bytes,
-    },
-    /// Pages are numbered from 0 within their attempt.
-    Page {
-        attempt: u64,
-        number: u64,
-        records: Vec<SavedRecord>,
-    },
-    Finish {
-        attempt: u64,
-        pages: u64,
-    },
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ImportOutcome {
-    /// The step is done, and the restore goes on as this attempt.
-    Accepted { attempt: u64 },
-    /// This backup has been restored, and no client has connected since.
-    Finished,
-    /// The virtual host has queues, exchanges or bindings that may differ from this backup.
-    NotEmpty,
-    /// A later attempt has begun, or a page is missing.
-    Superseded,
-    /// The records are not those of a virtual host.
-    Damaged,
-}
+use crate::import::{ImportOutcome, ImportStep, SavedRecord};
 
 /// The latest restore into a virtual host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,15 +29,6 @@ pub(super) struct Import {
     last_id: u64,
 }
 
-layout!(struct SavedRecord { key, value });
-layout!(enum ImportStep "virtual host: step of a restore" {
-    0 => Begin { origin },
-    1 => Page { attempt, number, records },
-    2 => Finish { attempt, pages },
-});
-layout!(enum ImportOutcome "virtual host: outcome of a restore" {
-    0 => Accepted { attempt }, 1 => Finished, 2 => NotEmpty, 3 => Superseded, 4 => Damaged,
-});
 layout!(struct Import { origin, attempt, pages, is_finished, last_id });
 
 /// Chooses the records of a checkpoint that a backup has.

@@ -171,7 +171,8 @@ impl Pipeline {
 /// Makes the messages pass a delaying exchange, and returns its name.
 fn declare_delay(cluster: &mut Cluster, admin: usize) -> &'static str {
     cluster.call(admin, client::declare_delaying("delay", "fanout"));
-    let (source, destination) = (client::short("amq.fanout"), client::short("delay"));
+    let source = client::short("amq.fanout");
+    let destination = client::short("delay");
     cluster.call(admin, ExchangeBind { source, destination, ..Default::default() });
     "delay"
 }

@@ -69,7 +69,8 @@ impl Execution<'_> {
             return;
         }
         let clients = &self.content.clients;
-        let (queue, priority) = (clients.consumers[id].queue, clients.consumers[id].priority);
+        let queue = clients.consumers[id].queue;
+        let priority = clients.consumers[id].priority;
         let is_outranked =
             clients.next_consumer(queue).is_some_and(|next| clients.consumers[next].priority > priority);
         if !is_outranked && self.trim(queue) {

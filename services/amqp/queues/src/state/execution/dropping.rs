@@ -53,7 +53,8 @@ impl Execution<'_> {
 
     /// Returns true if a queue would exceed a length limit with further messages.
     pub(super) fn would_overflow(&self, queue: QueueId, messages: u64, body_bytes: u64) -> bool {
-        let (queue, lists) = (&self.content.topology.queues[queue], &self.content.lists);
+        let queue = &self.content.topology.queues[queue];
+        let lists = &self.content.lists;
         queue.rules.has_length_limit()
             && queue.rules.is_exceeded_by(
                 lists.count(queue.ready) as u64 + messages,
