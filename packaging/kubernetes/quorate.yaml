@@ -1,6 +1,6 @@
 # Three members, each on a node and a volume of its own. Clients in the cluster use http://quorate-client:2379,
-# S3's clients http://quorate-client:9000, and Kafka's quorate-client:9092. A cache that is created with --port 6379
-# is at quorate-client:6379; add the port of each further cache to both services.
+# S3's clients http://quorate-client:9000, Kafka's quorate-client:9092, and AMQP's amqp://quorate-client. A cache that
+# is created with --port 6379 is at quorate-client:6379; add the port of each further cache to both services.
 #
 #   kubectl apply -f quorate.yaml
 #
@@ -21,6 +21,7 @@ spec:
     - {name: metrics, port: 2381}
     - {name: s3, port: 9000}
     - {name: kafka, port: 9092}
+    - {name: amqp, port: 5672}
     - {name: cache, port: 6379}
 ---
 apiVersion: v1
@@ -34,6 +35,7 @@ spec:
     - {name: client, port: 2379}
     - {name: s3, port: 9000}
     - {name: kafka, port: 9092}
+    - {name: amqp, port: 5672}
     - {name: cache, port: 6379}
 ---
 apiVersion: policy/v1
@@ -102,6 +104,7 @@ spec:
             - --listen-kafka-urls=http://0.0.0.0:9092
             # Kafka's clients connect to this name, so it has the namespace: they may run in another one.
             - --advertise-kafka-urls=http://$(POD).quorate.$(NAMESPACE).svc:9092
+            - --listen-amqp-urls=http://0.0.0.0:5672
             - --initial-cluster=quorate-0=http://quorate-0.quorate:2380,quorate-1=http://quorate-1.quorate:2380,quorate-2=http://quorate-2.quorate:2380
             - --initial-cluster-token=quorate
             # For all caches together. Raise the memory's request and limit with it.
@@ -120,6 +123,7 @@ spec:
             - {name: metrics, containerPort: 2381}
             - {name: s3, containerPort: 9000}
             - {name: kafka, containerPort: 9092}
+            - {name: amqp, containerPort: 5672}
             - {name: cache, containerPort: 6379}
           # Clients are sent here only while the member can read with a majority. A rolling update, and the disruption
           # budget, also wait until it has loaded its caches, and fetched the blocks that it has missed.

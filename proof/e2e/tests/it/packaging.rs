@@ -99,7 +99,7 @@ fn the_members_of_the_stateful_set_form_a_cluster() {
                 .replace("$(POD)", &format!("quorate-{at}"))
                 .replace(".$(NAMESPACE).svc", "")
                 .replace("/data/", &format!("{}/{at}/", home.path().display()));
-            for (from, offset) in [(2379, 0), (2380, 1), (2381, 2), (9092, 3), (9000, 4)] {
+            for (from, offset) in [(2379, 0), (2380, 1), (2381, 2), (9092, 3), (9000, 4), (5672, 6)] {
                 *arg = arg.replace(&format!("0.0.0.0:{from}"), &format!("127.0.0.1:{}", port(at, offset)));
                 for of in 0..3 {
                     *arg = arg.replace(
@@ -133,6 +133,8 @@ fn the_members_of_the_stateful_set_form_a_cluster() {
     };
     let expected = BTreeSet::from_iter((0..3).map(|at| format!("127.0.0.1:{}", ports + at * 10 + 3)));
     wait_until!(advertised() == expected, TIMEOUT, "{:?}", advertised());
+    let declare = || quorate_harness::amqp::Amqp::connect(ports + 6)?.declare("jobs");
+    wait_until!(declare().is_ok(), TIMEOUT, "{:?}", declare().err());
 }
 
 /// Runs the backup script as its systemd unit does. Returns whether it succeeded.
