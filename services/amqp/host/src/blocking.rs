@@ -26,18 +26,13 @@ pub fn cause(cluster: &Cluster, entry: &DirectoryEntry, usage: Usage) -> Option<
     usage.reason_to_block(quota_bytes(cluster, entry) / 10 * 9).map(|_| Cause::AtLimit)
 }
 
-/// Returns the quota for the copies that a virtual host makes itself, which no blocked publisher stops.
-pub fn quota_for_copies(cluster: &Cluster, entry: &DirectoryEntry) -> u64 {
-    if lacks_space(cluster, entry) { 0 } else { quota_bytes(cluster, entry) }
-}
-
-fn quota_bytes(cluster: &Cluster, entry: &DirectoryEntry) -> u64 {
+pub fn quota_bytes(cluster: &Cluster, entry: &DirectoryEntry) -> u64 {
     cluster.node.config.keyspace_quota_bytes(entry.settings.quota_bytes).unwrap_or(u64::MAX)
 }
 
 /// A replica that is low on space withdraws if the others can do without it. So this is true only if it
 /// cannot.
-fn lacks_space(cluster: &Cluster, entry: &DirectoryEntry) -> bool {
+pub fn lacks_space(cluster: &Cluster, entry: &DirectoryEntry) -> bool {
     let detector = cluster.node.peers.detector();
     entry.serving().map(NodeId).any(|member| {
         (member.0 == cluster.member() || detector.is_up(member))

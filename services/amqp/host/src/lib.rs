@@ -7,9 +7,10 @@
 //! |---|---|
 //! | `frontend`, [`login`], [`directory`] | the handshake: who the client is, and where its virtual host is |
 //! | `relay` | passes a connection on, if this member has no replica |
-//! | `session`, `buffers` | serves an open connection, within the member's memory |
+//! | `session`, `buffers`, `overdraft` | serves an open connection, within the member's memory |
 //! | `feed`, `driver` | joins the connections to the log, and runs the feed's timers |
 //! | `replica`, `blocking`, `space` | hosts the state, says why publishers must wait, and watches the disks |
+//! | `copies` | the quota for dead letters and delayed messages |
 //! | `clock` | the time for TTLs and delays |
 //! | [`calls`], `requests`, `operator`, [`backup`] | answers the administration, on a member with a replica |
 #![forbid(unsafe_code)]
@@ -19,6 +20,7 @@ mod blocking;
 mod buffers;
 pub mod calls;
 mod clock;
+mod copies;
 pub mod directory;
 mod driver;
 #[cfg(test)]
@@ -28,6 +30,7 @@ mod frontend;
 pub mod login;
 mod metrics;
 mod operator;
+mod overdraft;
 mod relay;
 mod replica;
 mod requests;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use quorate_amqp_wire::ShortString;
 use quorate_config::Config;
 use quorate_feed::FeedId;
@@ -20,6 +20,7 @@ use quorate_storage::Store;
 
 use crate::buffers::Buffers;
 use crate::clock::Clock;
+use crate::copies::{self, CopyQuota};
 use crate::directory::name_for_clients;
 use crate::feed::Feed;
 
@@ -33,6 +34,7 @@ pub struct VirtualHostReplica {
     pub feed: Feed,
     pub buffers: Buffers,
     clock: Arc<Clock>,
+    copy_quota: Mutex<CopyQuota>,
     state: RwLock<VirtualHost<Store>>,
     machine: SharedMachine<Self>,
     proposer: Proposer<ImportOutcome>,
@@ -50,13 +52,14 @@ impl VirtualHostReplica {
         let mut kind =
             VirtualHostKind::new(given, NodeId(replica.member()), timeout_ticks(&replica.node.config));
         // Until the disks have been measured.
-        kind.set_quota_bytes(0);
+        kind.set_quota_bytes(copies::with_least_headroom(state.usage().message_bytes));
         VirtualHostReplica {
             replica: Arc::clone(replica),
             name: name.into(),
             feed: Feed::default(),
             buffers,
             clock,
+            copy_quota: Mutex::default(),
             machine: SharedMachine::new(kind, &state),
             state: RwLock::new(state),
             proposer: Proposer::new(replica),
@@ -69,7 +72,9 @@ impl VirtualHostReplica {
     }
 
     /// Sets what bounds the copies of dead letters and delayed messages.
-    pub fn set_quota_bytes(&self, quota_bytes: u64) {
+    pub fn set_quota(&self, quota_bytes: u64, lacks_space: bool) {
+        let Some(used_bytes) = self.read().map(|state| state.usage().message_bytes) else { return };
+        let quota_bytes = self.copy_quota.lock().next(quota_bytes, used_bytes, lacks_space);
         self.machine.lock().kind.set_quota_bytes(quota_bytes);
     }
 

@@ -21,7 +21,7 @@ use quorate_queues::{Action, Operation};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until};
 
-use crate::buffers::Allowance;
+use crate::buffers::{Allowance, Held};
 use crate::directory;
 use crate::feed::Link;
 use crate::login::Login;
@@ -113,7 +113,6 @@ impl Session {
         let mut must_stop = false;
         let mut is_stopping = false;
         let mut timer = pin!(sleep_until(Instant::now() + TICK));
-        let mut overdraft = None;
         let mut has_input_ended = false;
         loop {
             if (must_stop || has_input_ended) && !std::mem::replace(&mut is_stopping, true) {
@@ -123,10 +122,6 @@ impl Session {
             self.advance();
             if self.connection.is_finished() || has_input_ended && self.output.is_empty() {
                 return Ok(());
-            }
-            match self.allowance.needs_overdraft() {
-                true => _ = overdraft.get_or_insert_with(|| Box::pin(self.allowance.overdraft())),
-                false => overdraft = None,
             }
             let can_read = self.connection.can_read() && !self.is_paused() && !has_input_ended;
             let unwritten = &self.output[self.written..];
@@ -138,10 +133,7 @@ impl Session {
                 },
                 written = write(&mut writer, unwritten), if !self.output.is_empty() => self.on_written(written?),
                 () = self.link.has_mail() => {}
-                Some(permit) = async { Some(overdraft.as_mut()?.await) } => {
-                    overdraft = None;
-                    self.allowance.overdraw(permit);
-                }
+                () = self.allowance.overdrawn() => {}
                 () = sleep_until(self.paused_until.unwrap_or_else(Instant::now)), if self.paused_until.is_some() => {
                     self.paused_until = None;
                 }
@@ -175,7 +167,12 @@ impl Session {
             self.connection.receive(&mut self.input);
         }
         self.submit();
-        self.allowance.update(self.connection.buffered_bytes(), self.connection.incoming_bytes());
+        let held = Held {
+            bytes: self.connection.buffered_bytes(),
+            incoming_bytes: self.connection.incoming_bytes(),
+            unfinished_bytes: self.connection.unfinished_bytes(),
+        };
+        self.allowance.update(held, !self.output.is_empty());
     }
 
     fn fill_output(&mut self) {
@@ -238,7 +235,8 @@ impl Session {
 
     /// Breaks if the connection must end soon.
     fn tick(&mut self) -> ControlFlow<()> {
-        if self.allowance.tick(TICK.as_millis() as u64) {
+        let is_held_back = self.connection.is_held_back() && self.output.is_empty();
+        if self.allowance.tick(TICK.as_millis() as u64, is_held_back) {
             let why = "the member is short of memory, and this connection has held too much for too long";
             tracing::warn!(user = self.login.user, "an AMQP client is closed: {why}");
             self.connection.shut_down(why);
@@ -247,7 +245,6 @@ impl Session {
         if self.allowance.is_above_share() {
             self.connection.release_body();
         }
-        self.allowance.yield_overdraft();
         if self.is_paused() {
             self.connection.on_read();
         }

@@ -100,8 +100,9 @@ pub async fn run(cluster: Arc<Cluster>, space: Arc<Space>, mut has_replicas: wat
 fn plan(cluster: &Cluster) -> u64 {
     let mut hosts = Vec::new();
     for (_, entry) in cluster.directory().of_kind(GroupKind::VirtualHost) {
-        let host = cluster.host::<VirtualHostReplica>(entry.id);
-        hosts.extend(host.inspect(|host| host.set_quota_bytes(blocking::quota_for_copies(cluster, entry))));
+        let Some(host) = cluster.host::<VirtualHostReplica>(entry.id) else { continue };
+        host.set_quota(blocking::quota_bytes(cluster, entry), blocking::lacks_space(cluster, entry));
+        hosts.push(host);
     }
     let rooms = measure(cluster, &hosts).into_iter().flatten().map(Disk::room_bytes);
     let room_bytes = rooms.min().unwrap_or(Some(u64::MAX));

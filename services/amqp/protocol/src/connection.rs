@@ -140,7 +140,12 @@ impl Connection {
 
     /// Returns the part of [`buffered_bytes`](Self::buffered_bytes) that the client has sent.
     pub fn incoming_bytes(&self) -> usize {
-        self.assembly.bytes() + self.transactions.bytes() + self.pending_weight
+        self.unfinished_bytes() + self.pending_weight
+    }
+
+    /// Returns the bytes of the messages and transactions that the client has yet to finish.
+    pub fn unfinished_bytes(&self) -> usize {
+        self.assembly.bytes() + self.transactions.bytes()
     }
 
     /// Notes that bytes have arrived, even if they do not complete a frame.
@@ -273,7 +278,7 @@ impl Connection {
     }
 
     /// Returns true if the connection is not read for a reason that its client cannot remove.
-    fn is_held_back(&self) -> bool {
+    pub fn is_held_back(&self) -> bool {
         self.is_blocked || self.pending_weight >= MAX_PENDING_WEIGHT
     }
 
