@@ -137,7 +137,7 @@ fn each_kind_has_names_of_its_own() {
     assert_eq!(directory.change(&DirectoryChange::Remove { id: 3 }, &[]), Ok(()));
     assert_eq!(ids(&directory, GroupKind::Bucket), [4]);
     let lost = directory.reduce_to(8, |_| false);
-    assert_eq!(lost, ["bucket/a.b", "logs", "shard/0"], "a volume has no group to lose");
+    assert_eq!(lost, ["bucket/a.b", "logs", "shard/0", "vhost/logs"], "a volume has no group to lose");
 }
 
 #[test]

@@ -57,7 +57,10 @@ impl Values {
         self.check_gates()?;
         let mut config = self.config()?;
         for port in REGISTRY.ports() {
-            *config.listen_urls_mut(port.flag) = self.optional_urls(port.flag)?;
+            let urls = self.optional_urls(port.flag)?;
+            if !urls.is_empty() {
+                *config.listen_urls_mut(port.flag) = urls;
+            }
         }
         if let Some(folder) = self.path("authority-dir").map(AuthorityFolder) {
             let lifetime = self.duration("certificate-lifetime")?;

@@ -30,7 +30,10 @@ fn every_method_has_a_path_of_its_own() {
             None => without.push(route.method),
         }
     }
-    assert_eq!(without, ["RangeStream", "TopicCopy", "Join", "ApplicationSave", "ApplicationRestore"]);
+    assert_eq!(
+        without,
+        ["RangeStream", "TopicCopy", "VirtualHostRestore", "Join", "ApplicationSave", "ApplicationRestore"]
+    );
 }
 
 #[test]
@@ -51,6 +54,8 @@ fn every_administrative_change_leaves_an_event() {
             "TopicWrite",
             "TopicCopy",
             "ConsumerGroupCopy",
+            "QueuePublish",
+            "QueueMove",
             "BucketHold",
             "BlobRestore",
             "RangeRestore",

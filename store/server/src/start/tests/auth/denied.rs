@@ -28,13 +28,14 @@ const FOR_ALL: [(&str, &str); 4] = [
 ];
 
 /// The RPCs that are served even to a user who has no permissions, each with the reason.
-const FOR_USERS: [(&str, &str); 6] = [
+const FOR_USERS: [(&str, &str); 7] = [
     ("LeaseGrant", "a lease alone touches no key"),
     ("MemberList", "clients find the members by it"),
     ("Status", "clients choose a member, and what to ask of it, by it"),
     ("Alarm", "asked what alarms there are"),
     ("TopicList", "it lists only the topics that the user may see"),
     ("ConsumerGroupList", "it lists only the consumer groups that the user may see"),
+    ("VirtualHostList", "it lists only the virtual hosts that the user may see"),
 ];
 
 /// Returns an encoded request for `method` that touches the key `secret`, or the lease 7 to which that
@@ -72,6 +73,8 @@ fn message(method: &str) -> Vec<u8> {
             let leader = Some(electionpb::LeaderKey { key: key(), ..Default::default() });
             electionpb::ResignRequest { leader }.encode_to_vec()
         }
+        "QueueMove" => quorate::QueueMoveRequest { from: "a".into(), to: "b".into(), ..Default::default() }
+            .encode_to_vec(),
         "UserAdd" => pb::AuthUserAddRequest { name: "new".into(), ..Default::default() }.encode_to_vec(),
         _ => Vec::new(),
     }
