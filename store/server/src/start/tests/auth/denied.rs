@@ -73,8 +73,6 @@ fn message(method: &str) -> Vec<u8> {
             let leader = Some(electionpb::LeaderKey { key: key(), ..Default::default() });
             electionpb::ResignRequest { leader }.encode_to_vec()
         }
-        "QueueMove" => quorate::QueueMoveRequest { from: "a".into(), to: "b".into(), ..Default::default() }
-            .encode_to_vec(),
         "UserAdd" => pb::AuthUserAddRequest { name: "new".into(), ..Default::default() }.encode_to_vec(),
         _ => Vec::new(),
     }
