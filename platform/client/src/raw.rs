@@ -138,6 +138,15 @@ impl<A: Message + Default> Responses<A> {
         self.responses.message().await?.map(decode).transpose()
     }
 
+    /// Waits for the end of the call, after its last response. If a call is dropped before its end,
+    /// the member records its event as uncertain.
+    ///
+    /// # Errors
+    /// Returns the status with which the call has failed.
+    pub async fn await_end(&mut self) -> Result<(), Status> {
+        self.responses.trailers().await.map(drop)
+    }
+
     /// Sends another request. Returns false if the call has ended; then its responses say why.
     pub async fn send(&self, request: &impl Message) -> bool {
         match &self.requests {

@@ -95,5 +95,8 @@ fn load(task: &Task<'_>, connection: &Connection) -> Result<()> {
         Ok(())
     })?;
     call.end_requests();
-    session.wait(connection, call.next())?.map(drop).ok_or_else(|| incomplete("outcome"))
+    session.wait(connection, call.next())?.ok_or_else(|| incomplete("outcome"))?;
+    // The restore has succeeded, however the call ends.
+    _ = session.wait(connection, call.await_end());
+    Ok(())
 }

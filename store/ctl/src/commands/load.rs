@@ -86,6 +86,8 @@ impl Load {
                     if std::io::stderr().is_terminal() {
                         eprintln!();
                     }
+                    // The load has succeeded, however the call ends.
+                    _ = self.responses.await_end().await;
                     return Ok(revision);
                 }
                 None => return Err(super::incomplete("revision")),

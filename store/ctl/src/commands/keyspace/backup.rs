@@ -152,8 +152,11 @@ fn load(task: &Task<'_>, connection: &Connection, bump_revision: u64) -> Result<
                     "it is at revision {revision}, which was not raised: delete it, and restore it again"
                 )));
             }
-            Some(_) => return Ok(()),
+            Some(_) => break,
             None => return Err(incomplete("revision")),
         }
     }
+    // The restore has succeeded, however the call ends.
+    _ = session.wait(connection, call.await_end());
+    Ok(())
 }
