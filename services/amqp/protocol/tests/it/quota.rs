@@ -7,8 +7,8 @@ use quorate_queues::limits::MIN_HEADROOM_BYTES;
 use quorate_queues::{DropReason, Usage};
 
 use crate::client::{
-    bind, declare, declare_delaying, declare_with, declare_with_dead_letters, get, message, reject, short,
-    table, to,
+    bind, declare, declare_delaying, declare_with, declare_with_dead_letters, error, get, message, reject,
+    short, table, to,
 };
 use crate::cluster::Cluster;
 
@@ -94,6 +94,21 @@ fn a_dead_letter_that_only_moves_goes_on_and_a_copy_waits_until_it_is_one() {
     assert_eq!(cluster.take_bodies(client, "other"), ["shared"]);
     cluster.run_for(1);
     assert_eq!(cluster.take_bodies(client, "dead"), ["shared"]);
+}
+
+#[test]
+fn a_queue_does_not_expire_before_its_dead_letters_have_left() {
+    let (mut cluster, client) = full();
+    let rules = [("x-message-ttl", I32(500)), ("x-expires", I32(1_500))];
+    cluster.call(client, declare_with_dead_letters("delay", "dead", &rules));
+    cluster.call(client, bind("delay", "amq.fanout", ""));
+    fan_out(&mut cluster, client, &Properties::default(), b"shared");
+    cluster.run_for(20);
+    assert_eq!(cluster.depth(client, "dead"), 0);
+    cluster.set_quota(MIB as u64);
+    assert_eq!(cluster.take_bodies(client, "dead"), ["shared"]);
+    cluster.run_for(8);
+    assert_eq!(error(&cluster.call(client, get("delay"))).0, 404);
 }
 
 #[test]

@@ -37,8 +37,8 @@ impl Execution<'_> {
                     Some(lacks) if has_queue => {
                         return self.postpone(letter, Deadline::Stalled { lacks, message });
                     }
-                    // Without a queue, nobody could see or purge the letter while it waits.
-                    Some(_) => self.content.counters.count_dropped(DropReason::Overload, 1),
+                    // It would have waited in its queue, and has ended with the other messages there.
+                    Some(_) => return self.drop_with_queue(&letter),
                 }
             }
             Err(reason) if may_wait && reason != DropReason::Cycle => {
@@ -59,7 +59,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Ends a postponed letter whose queue has been purged or deleted.
+    /// Ends a letter whose queue has been purged or deleted.
     fn drop_with_queue(&mut self, letter: &Letter) {
         let is_purged = self.content.topology.queues.get(letter.queue).is_some();
         let reason = if is_purged { DropReason::Purged } else { DropReason::QueueDeleted };

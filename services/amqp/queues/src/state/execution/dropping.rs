@@ -77,6 +77,15 @@ impl Execution<'_> {
         }
     }
 
+    /// Returns true if a queue has dead letters that have not left it, or messages that are due to become some.
+    pub(super) fn owes_dead_letters(&self, id: QueueId) -> bool {
+        let queue = &self.content.topology.queues[id];
+        let letters = &self.content.letters;
+        letters.turns.has(id)
+            || letters.postponed_count(queue.ready) != 0
+            || queue.rules.dead_letters.is_some() && self.reason_to_drop_head(id).is_some()
+    }
+
     fn reason_to_drop_head(&self, id: QueueId) -> Option<DropReason> {
         let queue = &self.content.topology.queues[id];
         let head = self.content.lists.first(queue.ready)?;

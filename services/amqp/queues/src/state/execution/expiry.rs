@@ -11,6 +11,9 @@ use crate::state::clients::Channel;
 use crate::state::records::{QueueId, TimerId};
 use crate::state::timers::{Deadline, Purpose, Timer};
 
+/// How often a queue that has reached its `x-expires` checks whether its dead letters have left.
+const OWED_LETTERS_INTERVAL_MS: u64 = 1_000;
+
 impl Execution<'_> {
     /// Each of the parts may do the work of an entry, so that none of them starves another.
     pub(super) fn expire(&mut self, now_ms: u64, last_id: u64, leading_since_ms: u64) {
@@ -102,6 +105,9 @@ impl Execution<'_> {
         self.content.remove_timer(purpose);
         match purpose {
             Purpose::Head(queue) => self.to_dispatch.push_back(queue),
+            Purpose::Unused(queue) if self.owes_dead_letters(queue) => {
+                self.set_timer(purpose, Deadline::After(OWED_LETTERS_INTERVAL_MS))
+            }
             Purpose::Unused(queue) => self.remove_queue(queue),
             Purpose::Delivery(channel, _) => {
                 let Channel { connection, number, .. } = self.content.clients.channels[channel];
