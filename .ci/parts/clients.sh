@@ -15,7 +15,7 @@ build_programs() {
 }
 
 install_clients() {
-    .ci/debian iproute2 kcat libmemcached-tools memcached openssl php-memcached postgresql
+    .ci/debian amqp-tools iproute2 kcat libmemcached-tools memcached openssl php-memcached postgresql
     hash mvn javac 2>/dev/null || .ci/debian maven default-jdk-headless
     install_etcd
     install_s3_clients

@@ -4,7 +4,7 @@
 #
 #   proof/clients/containers.sh QUORATE [CHECK...]
 #
-# Needs root, iproute2, curl, helm, docker-compose and PyYAML.
+# Needs root, iproute2, curl, amqp-tools, helm, docker-compose and PyYAML.
 # shellcheck source=proof/clients/isolated.sh
 source "$(dirname "$0")/isolated.sh"
 
@@ -15,13 +15,15 @@ printf '%s\n' "10.0.0.3 $service" '127.0.0.1 localhost' >>hosts
 mount --bind hosts /etc/hosts
 
 compose() {
-    local at token
+    local at token url
     docker-compose --file "$root/packaging/compose.yaml" config >compose.yaml
     for at in 3 2 1; do start $at "$container" compose.yaml q$at; done
     eventually has_voters 3 "$container" compose.yaml q1
     "$container" compose.yaml q3 endpoint health
     "$container" compose.yaml q1 put greeting hello
     on 1 curl -fsS --cacert volumes/q1/member/tls/ca.pem https://localhost:2379/console/ >/dev/null
+    url=$("$container" compose.yaml q1 app create shop --host q2 | sed -n 's/^AMQP_URL=//p')
+    prints jobs timeout 60 amqp-declare-queue --url "$url" --cacert volumes/q1/member/tls/ca.pem -d -q jobs
 
     crash 1
     rm -r volumes/q1

@@ -91,7 +91,7 @@ certificates() {
     local at keyspace cache
     keyspace=$(variable shop.env ETCDCTL_ENDPOINTS)
     cache=$(variable shop.env REDIS_URL)
-    for at in 1 2 3 4 5; do verify_strictly m1/tls/ca.pem 10.0.0.$at 2379 9000 9092 "${keyspace##*:}" "${cache##*:}"; done
+    for at in 1 2 3 4 5; do verify_strictly m1/tls/ca.pem 10.0.0.$at 2379 9000 9092 5672 "${keyspace##*:}" "${cache##*:}"; done
 }
 
 shop() { "$root/examples/shop/shop.py" shop.env "$@"; }
