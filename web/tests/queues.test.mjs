@@ -32,7 +32,7 @@ const SHOP = {
   urls: ["amqp://127.0.0.1:5672/shop"],
 };
 
-const JOBS = { name: "jobs", ready: "1200", unacknowledged: "7", consumers: "2", durable: true, auto_delete: true };
+const JOBS = { name: "jobs", ready: "1200", unacknowledged: "7", consumers: "2", oldest_age_ms: "310000", durable: true, auto_delete: true };
 
 /** @type {import("playwright-core").Browser} */
 let browser;
@@ -225,7 +225,7 @@ test("any name of a queue survives its link and a reload", async () => {
   const names = [ODD_NAME, "\ufeffnul\0", "队".repeat(85)];
   answers["queue/list"] = { queues: [JOBS, ...names.map((name) => ({ name }))] };
   await go("shop");
-  assert.deepEqual(await cells("Queues", "jobs"), ["jobs", "1,200", "7", "2", "durable, auto-delete", "Delete"]);
+  assert.deepEqual(await cells("Queues", "jobs"), ["jobs", "1,200", "7", "2", "5 minutes", "durable, auto-delete", "Delete"]);
   await look("vhost");
   const crumbs = page.getByRole("navigation", { name: "Path" });
   for (const [at, shown] of [ODD_NAME, "\\xef\\xbb\\xbfnul\\x00", "队".repeat(85)].entries()) {
@@ -242,7 +242,7 @@ test("any name of a queue survives its link and a reload", async () => {
 test("a queue shows its arguments, its bindings and its first messages as text", async () => {
   const long = fromText("消息".repeat(10_000));
   answers["queue/get"] = {
-    queue: { ...JOBS, arguments: [{ name: "x-max-length", value: "5000" }, { name: MARKUP }] },
+    queue: { ...JOBS, arguments: [{ name: "x-max-length", value: "5000" }, { name: MARKUP }], defaults: [{ name: "x-expires", value: "9" }] },
     bindings: [{ exchange: "amq.topic", routing_key: "orders.#" }, { exchange: MARKUP, arguments: [{ name: "x-match", value: "all" }] }],
     messages: [
       { routing_key: "jobs", body: toBase64(fromText(MARKUP)), size: "28", headers: [{ name: "h", value: MARKUP }] },
@@ -252,7 +252,9 @@ test("a queue shows its arguments, its bindings and its first messages as text",
     ],
   };
   await go("shop/jobs");
-  assert.deepEqual(await cells("Queue", "1,200"), ["1,200", "7", "2", "durable, auto-delete", `x-max-length=5000\n${MARKUP}=`]);
+  assert.deepEqual(await cells("Queue", "1,200"), [
+    "1,200", "7", "2", "5 minutes", "durable, auto-delete", `x-max-length=5000\n${MARKUP}=`, "x-expires=9",
+  ]);
   assert.deepEqual(await cells("Bindings", "amq.topic"), ["amq.topic", "orders.#", "–"]);
   assert.deepEqual(await cells("Bindings", "x-match"), [MARKUP, "", "x-match=all"]);
   assert.deepEqual(await cells("First messages", "jobs"), ["1", "default exchange", "jobs", MARKUP, `h=${MARKUP}`]);

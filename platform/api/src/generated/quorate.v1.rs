@@ -766,6 +766,12 @@ pub struct Queue {
     pub auto_delete: bool,
     #[prost(message, repeated, tag = "8")]
     pub arguments: ::prost::alloc::vec::Vec<QueueField>,
+    /// The further arguments that the queue has from the defaults of its prefix.
+    #[prost(message, repeated, tag = "9")]
+    pub defaults: ::prost::alloc::vec::Vec<QueueField>,
+    /// For how long the oldest ready message has been in the queue. It can be a second too low, or a tenth.
+    #[prost(uint64, tag = "10")]
+    pub oldest_age_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueBinding {
@@ -889,6 +895,96 @@ pub struct QueueDeleteResponse {
     #[prost(uint64, tag = "1")]
     pub messages: u64,
 }
+/// The arguments that a queue has unless it declares them, if this is the longest prefix of its name.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueDefaults {
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub arguments: ::prost::alloc::vec::Vec<QueueField>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueDefaultsListRequest {
+    #[prost(string, tag = "1")]
+    pub virtual_host: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueDefaultsListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub defaults: ::prost::alloc::vec::Vec<QueueDefaults>,
+}
+/// At most 1,000 definitions in all. Each field `arguments` is the text of a JSON object, or empty.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueDefineRequest {
+    #[prost(string, tag = "1")]
+    pub virtual_host: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub defaults: ::prost::alloc::vec::Vec<QueueDefaultsDefinition>,
+    #[prost(message, repeated, tag = "3")]
+    pub exchanges: ::prost::alloc::vec::Vec<ExchangeDefinition>,
+    #[prost(message, repeated, tag = "4")]
+    pub queues: ::prost::alloc::vec::Vec<QueueDefinition>,
+    #[prost(message, repeated, tag = "5")]
+    pub bindings: ::prost::alloc::vec::Vec<BindingDefinition>,
+}
+/// Replaces the defaults of a prefix, also for the queues that exist.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueDefaultsDefinition {
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub arguments: ::prost::alloc::string::String,
+    /// Removes the prefix, so that a shorter one applies.
+    #[prost(bool, tag = "3")]
+    pub remove: bool,
+    /// Also if that could drop messages that are ready now.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExchangeDefinition {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Such as `direct` or `topic`.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub durable: bool,
+    #[prost(bool, tag = "4")]
+    pub auto_delete: bool,
+    #[prost(bool, tag = "5")]
+    pub internal: bool,
+    #[prost(string, tag = "6")]
+    pub arguments: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueDefinition {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub durable: bool,
+    #[prost(bool, tag = "3")]
+    pub auto_delete: bool,
+    #[prost(string, tag = "4")]
+    pub arguments: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BindingDefinition {
+    /// The name of an exchange.
+    #[prost(string, tag = "1")]
+    pub source: ::prost::alloc::string::String,
+    /// The name of a queue, or with `to_exchange` of an exchange.
+    #[prost(string, tag = "2")]
+    pub destination: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub to_exchange: bool,
+    #[prost(string, tag = "4")]
+    pub routing_key: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub arguments: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueDefineResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRecordRequest {
     #[prost(string, tag = "1")]
@@ -3521,6 +3617,8 @@ pub mod queues_server {
     rpc!(Unary, "/quorate.v1.Queues/QueueMove", QueueMoveRequest => QueueMoveResponse);
     rpc!(Unary, "/quorate.v1.Queues/QueuePurge", QueuePurgeRequest => QueuePurgeResponse);
     rpc!(Unary, "/quorate.v1.Queues/QueueDelete", QueueDeleteRequest => QueueDeleteResponse);
+    rpc!(Unary, "/quorate.v1.Queues/QueueDefaultsList", QueueDefaultsListRequest => QueueDefaultsListResponse);
+    rpc!(Unary, "/quorate.v1.Queues/QueueDefine", QueueDefineRequest => QueueDefineResponse);
 
     #[tonic::async_trait]
     pub trait Queues: Send + Sync + 'static {
@@ -3548,6 +3646,11 @@ pub mod queues_server {
         /// Discards the ready messages.
         async fn queue_purge(&self, request: Request<QueuePurgeRequest>) -> RpcResult<QueuePurgeResponse>;
         async fn queue_delete(&self, request: Request<QueueDeleteRequest>) -> RpcResult<QueueDeleteResponse>;
+        /// The default arguments of queues, ordered by prefix.
+        async fn queue_defaults_list(&self, request: Request<QueueDefaultsListRequest>) -> RpcResult<QueueDefaultsListResponse>;
+        /// Declares exchanges and queues, sets defaults, and binds, in this order. It needs the privilege `admin`. What precedes
+        /// a refused definition stays. Repeating the call changes nothing.
+        async fn queue_define(&self, request: Request<QueueDefineRequest>) -> RpcResult<QueueDefineResponse>;
     }
 
     pub fn dispatch(service: std::sync::Arc<impl Queues>, call: Call) -> ResponseFuture {
@@ -3564,6 +3667,8 @@ pub mod queues_server {
             "QueueMove" => call.unary(|request| async move { service.queue_move(request).await }),
             "QueuePurge" => call.unary(|request| async move { service.queue_purge(request).await }),
             "QueueDelete" => call.unary(|request| async move { service.queue_delete(request).await }),
+            "QueueDefaultsList" => call.unary(|request| async move { service.queue_defaults_list(request).await }),
+            "QueueDefine" => call.unary(|request| async move { service.queue_define(request).await }),
             _ => call.unknown(),
         }
     }

@@ -6,6 +6,7 @@
 mod backups;
 mod commands;
 mod deadlines;
+mod definitions;
 mod failover;
 mod limits;
 mod load;

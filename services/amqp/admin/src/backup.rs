@@ -64,7 +64,8 @@ async fn import(
         ImportOutcome::Accepted { attempt } => Ok(Some(attempt)),
         ImportOutcome::Finished => Ok(None),
         ImportOutcome::NotEmpty => Err(Status::already_exists(
-            "quorate: the virtual host has queues or exchanges, and is left as it is: delete it first, or see --as",
+            "quorate: the virtual host has queues, exchanges or defaults, and is left as it is: delete it \
+             first, or see --as",
         )),
         ImportOutcome::Superseded => {
             Err(Status::aborted("quorate: another restore of the virtual host has begun"))

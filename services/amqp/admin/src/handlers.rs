@@ -7,7 +7,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::RpcResult;
 use tonic::{Request, Response, Streaming, async_trait};
 
-use crate::{backup, queues, virtual_hosts};
+use crate::{backup, definitions, queues, virtual_hosts};
 
 pub struct QueuesAdmin(pub Service);
 
@@ -101,5 +101,21 @@ impl pb::queues_server::Queues for QueuesAdmin {
     ) -> RpcResult<pb::QueueDeleteResponse> {
         let (caller, request) = self.0.admit(request)?;
         queues::delete(&caller, request).await.map(Response::new)
+    }
+
+    async fn queue_defaults_list(
+        &self,
+        request: Request<pb::QueueDefaultsListRequest>,
+    ) -> RpcResult<pb::QueueDefaultsListResponse> {
+        let (caller, request) = self.0.admit(request)?;
+        definitions::list_defaults(&caller, request).await.map(Response::new)
+    }
+
+    async fn queue_define(
+        &self,
+        request: Request<pb::QueueDefineRequest>,
+    ) -> RpcResult<pb::QueueDefineResponse> {
+        let (caller, request) = self.0.admit(request)?;
+        definitions::define(&caller, request).await.map(Response::new)
     }
 }

@@ -3,6 +3,7 @@
 
 mod backup;
 mod console;
+mod definitions;
 mod fields;
 mod handlers;
 mod queues;

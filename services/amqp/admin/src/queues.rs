@@ -19,7 +19,7 @@ use crate::virtual_hosts::{self, unexpected};
 const MAX_HEADER_BYTES: usize = 4_000;
 
 /// Checks the caller's privilege, and then calls the virtual host.
-async fn call(
+pub async fn call(
     caller: &Caller<'_>,
     given: &str,
     needed: Privilege,
@@ -32,7 +32,7 @@ async fn call(
     caller.patiently(virtual_hosts::call(caller.cluster(), &entry, request)).await?
 }
 
-fn short(what: &str, text: &str) -> Result<ShortString, Status> {
+pub fn short(what: &str, text: &str) -> Result<ShortString, Status> {
     ShortString::new(text)
         .ok_or_else(|| Status::invalid_argument(format!("quorate: {what} has at most 255 bytes")))
 }
@@ -51,6 +51,8 @@ fn describe(queue: QueueSummary) -> pb::Queue {
         exclusive: queue.is_exclusive,
         auto_delete: queue.is_auto_delete,
         arguments: fields::describe(&queue.arguments),
+        defaults: fields::describe(&queue.defaults),
+        oldest_age_ms: queue.oldest_age_ms,
     }
 }
 

@@ -35,7 +35,24 @@ const QUEUES: &[Route] = &[
     Route::new("QueueDelete", "queue/delete")
         .need(Need::User)
         .event("queue delete", detail!(|it: pb::QueueDeleteRequest| queue(&it.virtual_host, &it.name))),
+    Route::new("QueueDefaultsList", "queue/defaults").need(Need::User),
+    Route::new("QueueDefine", "queue/define")
+        .need(Need::User)
+        .write()
+        .event("queue define", detail!(|it: pb::QueueDefineRequest| definitions(it))),
 ];
+
+/// Defaults can make queues drop messages, so the event names the first of them.
+fn definitions(request: &pb::QueueDefineRequest) -> String {
+    let pb::QueueDefineRequest { virtual_host, defaults, exchanges, queues, bindings } = request;
+    let counts = [defaults.len(), exchanges.len(), queues.len(), bindings.len()];
+    let names = ["defaults", "exchanges", "queues", "bindings"];
+    let counts = names.iter().zip(counts).map(|(name, count)| format!(" {name}={count}"));
+    let first = defaults.first().map(|it| {
+        format!(" prefix={:?} {:.300}", it.prefix, if it.remove { "removed" } else { &it.arguments })
+    });
+    format!("vhost={virtual_host}{}", String::from_iter(counts.chain(first)))
+}
 
 fn with_settings(name: &str, settings: Option<pb::VirtualHostSettings>) -> String {
     let pb::VirtualHostSettings { quota_bytes, replicas } = settings.unwrap_or_default();

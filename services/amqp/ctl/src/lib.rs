@@ -2,6 +2,9 @@
 #![forbid(unsafe_code)]
 
 mod backup;
+mod defaults;
+mod fields;
+mod import;
 mod queue;
 mod virtual_host;
 

@@ -6,10 +6,12 @@ use std::io::Read;
 
 use quorate_api::proto::quorate as pb;
 use quorate_cli::output::with_commas;
-use quorate_cli::{Context, bytes, bytes_of, counted, escaped, incomplete, pair};
+use quorate_cli::{Context, bytes, bytes_of, counted, duration, escaped, incomplete, pair};
 use quorate_client::ClientError;
 use quorate_client::progress::Progress;
 use serde_json::{Value, json};
+
+use crate::fields::{as_json, as_text};
 
 /// Standard input is read up to this size, which exceeds what any member accepts as a request.
 const MAX_INPUT_BYTES: u64 = 17 << 20;
@@ -46,7 +48,7 @@ enum Action {
         /// The exchange that routes the message
         #[arg(long, default_value = "", hide_default_value = true, value_name = "NAME")]
         exchange: String,
-        /// A header of the message; can be repeated
+        /// A header of the message, whose value is a string; can be repeated
         #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
         header: Vec<(String, String)>,
     },
@@ -177,33 +179,33 @@ async fn list(context: &Context, virtual_host: String) -> Result<(), ClientError
     }
     let row = |queue: &pb::Queue| {
         let counts = [queue.ready, queue.unacknowledged, queue.consumers].map(|count| count.to_string());
-        [escaped(&queue.name)].into_iter().chain(counts).chain([features(queue).join(" ")]).collect()
+        let rest = [oldest_age(queue).unwrap_or_default(), features(queue).join(" ")];
+        [escaped(&queue.name)].into_iter().chain(counts).chain(rest).collect()
     };
     let json = json!({ "queues": Vec::from_iter(queues.iter().map(in_json)) });
-    let columns = ["NAME", "READY", "UNACKNOWLEDGED", "CONSUMERS", "FEATURES"];
+    let columns = ["NAME", "READY", "UNACKNOWLEDGED", "CONSUMERS", "OLDEST", "FEATURES"];
     context.output.show_rows(&json, &columns, &Vec::from_iter(queues.iter().map(row)), with_commas)
+}
+
+/// Returns for how long the oldest ready message has waited, in whole seconds.
+fn oldest_age(queue: &pb::Queue) -> Option<String> {
+    (queue.ready != 0).then(|| duration(queue.oldest_age_ms / 1_000 * 1_000))
 }
 
 fn features(queue: &pb::Queue) -> Vec<String> {
     let flags =
         [(queue.durable, "durable"), (queue.exclusive, "exclusive"), (queue.auto_delete, "auto-delete")];
     let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, name)| name.to_owned());
-    flags.chain(as_text(&queue.arguments)).collect()
-}
-
-fn as_text(fields: &[pb::QueueField]) -> impl Iterator<Item = String> {
-    fields.iter().map(|field| escaped(&format!("{}={}", field.name, field.value)))
-}
-
-fn as_json(fields: &[pb::QueueField]) -> Value {
-    fields.iter().map(|field| (field.name.clone(), Value::from(field.value.clone()))).collect()
+    let defaults = as_text(&queue.defaults).map(|argument| format!("{argument} (default)"));
+    flags.chain(as_text(&queue.arguments)).chain(defaults).collect()
 }
 
 fn in_json(queue: &pb::Queue) -> Value {
     json!({
         "name": queue.name, "ready": queue.ready, "unacknowledged": queue.unacknowledged, "consumers": queue.consumers,
         "durable": queue.durable, "exclusive": queue.exclusive, "auto_delete": queue.auto_delete,
-        "arguments": as_json(&queue.arguments),
+        "arguments": as_json(&queue.arguments), "defaults": as_json(&queue.defaults),
+        "oldest_age_ms": queue.oldest_age_ms,
     })
 }
 
@@ -216,6 +218,7 @@ fn show(context: &Context, found: pb::QueueGetResponse) -> Result<(), ClientErro
         "  {ready} ready, {unacknowledged} unacknowledged, {}",
         counted(*consumers, "consumer")
     );
+    text.extend(oldest_age(&queue).map(|age| format!("  the oldest has waited for {age}\n")));
     text.extend(features(&queue).iter().map(|feature| format!("  {feature}\n")));
     let mut bindings = Vec::new();
     for pb::QueueBinding { exchange, routing_key, arguments } in &found.bindings {

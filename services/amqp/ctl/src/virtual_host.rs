@@ -6,6 +6,9 @@ use quorate_cli::{Context, Force, bytes, format_quota, incomplete, parse_size};
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
+use crate::defaults::Defaults;
+use crate::import::Import;
+
 /// Create, list and delete virtual hosts: independent AMQP brokers within one cluster
 ///
 /// The virtual host that clients call `/` has the name `default`. Its first client creates it.
@@ -34,6 +37,12 @@ enum Action {
         #[command(flatten)]
         force: Force,
     },
+    /// List or change the default arguments of a virtual host's queues, which replace RabbitMQ's policies
+    ///
+    /// A change also affects the queues that exist. It needs --force if it would drop their ready messages.
+    Defaults(Defaults),
+    /// Declare the exchanges, queues, bindings and policies in a definitions file of RabbitMQ
+    Import(Import),
     /// Delete a virtual host and all its messages; permanently, unless the trash is on
     Delete { name: String },
 }
@@ -64,6 +73,8 @@ impl VirtualHosts {
             Action::Create { name, settings } => create(context, name, settings).await,
             Action::List => list(context).await,
             Action::Set { name, settings, force } => set(context, name, settings, force).await,
+            Action::Defaults(defaults) => defaults.run(context).await,
+            Action::Import(import) => import.run(context).await,
             Action::Delete { name } => delete(context, &name).await,
         };
         done.map_err(crate::explain_release)
@@ -71,7 +82,7 @@ impl VirtualHosts {
 }
 
 /// Returns the name that the cluster lists.
-fn listed_name(given: &str) -> &str {
+pub fn listed_name(given: &str) -> &str {
     if given == "/" { "default" } else { given }
 }
 

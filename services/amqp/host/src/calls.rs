@@ -1,6 +1,7 @@
 //! The calls to a replica of a virtual host: those of the administration, and the reports of feeds.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_feed::FeedId;
 use quorate_kv::DirectoryEntry;
@@ -11,9 +12,10 @@ use quorate_node::replica::proposals::ProposalError;
 use quorate_node::rpc::{CallError, Interface};
 use quorate_queues::{Message, Report, VirtualHost};
 use quorate_storage::Store;
+use tokio::time::{Instant, sleep};
 
 use crate::replica::VirtualHostReplica;
-pub use crate::requests::{Error, Peeked, QueueDetails, Request, Response, Summary};
+pub use crate::requests::{Definition, Error, Peeked, QueueDetails, Request, Response, Summary};
 use crate::{blocking, directory, operator};
 
 const MAX_QUEUES: usize = 1_000;
@@ -24,6 +26,8 @@ const MAX_PEEKED_BODY_BYTES: usize = 64 << 10;
 
 /// A list in an answer ends with the item that reaches this size. For messages, that is what is read.
 const MAX_LIST_BYTES: usize = 1 << 20;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Calls;
 
@@ -57,16 +61,35 @@ pub(crate) fn report(cluster: &Arc<Cluster>, host: &VirtualHostReplica, feed: Fe
 }
 
 /// Sends a request to this member's replica, or else to another. The call must not be dropped early.
+///
+/// The replicas of a new virtual host take a moment to start, so a request that has done nothing is repeated.
+/// Only a summary says at once how things are.
 pub(crate) async fn call(
     cluster: Arc<Cluster>,
     entry: DirectoryEntry,
     request: Request,
 ) -> Result<Response, Error> {
-    let request = (entry.id, request);
-    if directory::local_replica(&cluster, &entry).is_some() {
-        return answer(cluster, request).await;
+    let deadline = Instant::now() + cluster.node.request_timeout();
+    loop {
+        match call_once(&cluster, &entry, request.clone()).await {
+            Err(Error::Unavailable(_)) if request != Request::Summary && Instant::now() < deadline => {
+                sleep(RETRY_INTERVAL).await
+            }
+            result => return result,
+        }
     }
-    cluster.call_replica::<Calls>(&entry, &request).await.map_err(|error| match error {
+}
+
+async fn call_once(
+    cluster: &Arc<Cluster>,
+    entry: &DirectoryEntry,
+    request: Request,
+) -> Result<Response, Error> {
+    let request = (entry.id, request);
+    if directory::local_replica(cluster, entry).is_some() {
+        return answer(Arc::clone(cluster), request).await;
+    }
+    cluster.call_replica::<Calls>(entry, &request).await.map_err(|error| match error {
         CallError::NoAnswer => Error::OutcomeUnknown,
         _ => unavailable("no member with a replica of the virtual host answers"),
     })?
@@ -85,10 +108,13 @@ pub(crate) async fn answer(
         }
         Request::Summary if !host.has_leader() => Err(unavailable("the virtual host has no leader")),
         Request::Summary => summary(&cluster, &host).map(Response::Summary),
-        Request::Queues { after } => read(&host, |state| queues(state, &after)).await,
+        Request::Queues { after } => read(&host, |state| queues(state, &after, host.now_ms())).await,
         Request::Queue { name, messages } => {
-            read(&host, |state| Response::Queue(details(state, &name, messages as usize))).await
+            read(&host, |state| Response::Queue(details(state, &name, messages as usize, host.now_ms())))
+                .await
         }
+        Request::Defaults => read(&host, |state| Response::Defaults(state.defaults())).await,
+        Request::Define(definitions) => operator::define(&host, definitions).await.map(|()| Response::Done),
         Request::Method(method) => operator::call(&host, method).await.map(Response::Method),
         Request::Publish(message) => {
             summary(&cluster, &host)?.block_reason.map_or(Ok(()), |why| Err(Error::Full(why)))?;
@@ -148,14 +174,15 @@ fn take<T>(items: &mut impl Iterator<Item = T>, count: usize, size: impl Fn(&T) 
     taken
 }
 
-fn queues(state: &VirtualHost<Store>, after: &str) -> Response {
-    let mut later = state.queues(after).filter(|queue| *queue.name != *after);
-    let queues = take(&mut later, MAX_QUEUES, |queue| queue.arguments.as_bytes().len());
+fn queues(state: &VirtualHost<Store>, after: &str, now_ms: u64) -> Response {
+    let mut later = state.queues(after, now_ms).filter(|queue| *queue.name != *after);
+    let queues =
+        take(&mut later, MAX_QUEUES, |it| it.arguments.as_bytes().len() + it.defaults.as_bytes().len());
     Response::Queues { queues, has_more: later.next().is_some() }
 }
 
-fn details(state: &VirtualHost<Store>, name: &str, messages: usize) -> Option<QueueDetails> {
-    let summary = state.queues(name).next().filter(|queue| *queue.name == *name)?;
+fn details(state: &VirtualHost<Store>, name: &str, messages: usize, now_ms: u64) -> Option<QueueDetails> {
+    let summary = state.queues(name, now_ms).next().filter(|queue| *queue.name == *name)?;
     let bindings =
         take(&mut state.bindings(name), MAX_BINDINGS, |binding| binding.arguments.as_bytes().len());
     let peeked =

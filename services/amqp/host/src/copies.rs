@@ -3,9 +3,9 @@
 
 use quorate_queues::limits::{HEADROOM_FRACTION, MIN_HEADROOM_BYTES};
 
-/// While space is short, or the quota has been lowered below what is stored, the virtual host may grow only by
-/// the least headroom. With none at all, messages that are in several queues could never reach a consumer, and
-/// so never free any space.
+/// While space is short, or the quota has been lowered below what is stored, the virtual host may grow only
+/// by the least headroom. With none at all, messages that are in several queues could never reach a consumer,
+/// and so never free any space.
 #[derive(Default)]
 pub struct CopyQuota {
     /// The size of the messages when space became short.

@@ -3,13 +3,16 @@
 use bytes::Bytes;
 use quorate_amqp::Settings;
 use quorate_amqp_wire::method::QueuePurge;
-use quorate_amqp_wire::{Exception, ReplyCode, ShortString};
+use quorate_amqp_wire::{Exception, ReplyCode, ShortString, Table, Value};
 use quorate_feed::FeedId;
 use quorate_golden::encodings::{Form, check, variant};
 use quorate_protocol::NodeId;
-use quorate_queues::{Action, Command, Entry, ImportOutcome, ImportStep, Message, Operation, Settlement};
+use quorate_queues::{
+    Action, Command, Defaults, DefaultsChange, Entry, ImportOutcome, ImportStep, Message, Operation,
+    Settlement,
+};
 
-use crate::calls::{Error, Peeked, QueueDetails, Request, Response, Summary};
+use crate::calls::{Definition, Error, Peeked, QueueDetails, Request, Response, Summary};
 use crate::login::{Login, Proof};
 use crate::session::Opening;
 
@@ -21,6 +24,10 @@ fn name(text: &str) -> ShortString {
 
 fn message() -> Message {
     Message { exchange: name("x"), routing_key: name("k"), body: Bytes::from("body"), ..Message::default() }
+}
+
+fn arguments() -> Table {
+    Table::from_iter([("x-expires", Value::I64(1))])
 }
 
 fn purge() -> quorate_amqp_wire::Method {
@@ -42,6 +49,10 @@ fn entries_are_those_of_level_7() {
         Action::Credit { deliveries: 4 },
         Action::Disconnect,
         Action::Commit { channel: 5, operations },
+        Action::SetDefaults {
+            channel: 6,
+            change: DefaultsChange { prefix: name("p"), arguments: Some(arguments()), is_forced: true },
+        },
     ];
     check("tests/encodings/actions-level-7.txt", &Form::of(variant), actions);
     let commands = vec![Command { connection: 4, action: Action::Disconnect }];
@@ -70,6 +81,8 @@ fn calls_are_those_of_level_7() {
         Request::Publish(message()),
         Request::Move { from: name("a"), to: name("b"), count: 1 },
         Request::Import { step: ImportStep::Begin { origin: Bytes::from("origin") }, bytes: 1 },
+        Request::Defaults,
+        Request::Define(vec![Definition::Method(purge()), Definition::Defaults(DefaultsChange::default())]),
     ];
     check("tests/encodings/requests-level-7.txt", &Form::of(variant), requests);
     let messages = vec![Peeked { message: message(), body_bytes: 4, is_redelivered: true }];
@@ -90,6 +103,7 @@ fn calls_are_those_of_level_7() {
         Response::Method(purge()),
         Response::Imported(ImportOutcome::Accepted { attempt: 1 }),
         Response::Moved(1),
+        Response::Defaults(vec![Defaults { prefix: name("p"), arguments: arguments() }]),
     ];
     check("tests/encodings/responses-level-7.txt", &Form::of(variant), responses);
     let errors = [

@@ -63,6 +63,11 @@ pub fn families(cluster: &Cluster, led: &[Arc<VirtualHostReplica>]) -> Vec<Famil
             it.unacknowledged
         }),
         by_queue("quorate_amqp_queue_consumers", "Consumers of a long queue", |it| it.consumers),
+        by_queue(
+            "quorate_amqp_queue_oldest_age_seconds",
+            "Age of the oldest ready message of a long queue",
+            |it| it.oldest_age_ms / 1_000,
+        ),
     ]
 }
 
@@ -82,7 +87,8 @@ fn by_reason(
 }
 
 fn longest_queues(host: &VirtualHostReplica) -> impl Iterator<Item = QueueSummary> {
-    let mut queues = host.read().map(|state| Vec::from_iter(state.queues(""))).unwrap_or_default();
+    let mut queues =
+        host.read().map(|state| Vec::from_iter(state.queues("", host.now_ms()))).unwrap_or_default();
     queues.sort_by_key(|queue| Reverse(queue.ready + queue.unacknowledged));
     queues.into_iter().take(MAX_QUEUES)
 }

@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_amqp::Event;
-use quorate_amqp_wire::method::{BasicGet, ChannelOpen, ConfirmSelect, QueueDeclare, TxSelect};
+use quorate_amqp_wire::method::{BasicGet, BasicQos, ChannelOpen, ConfirmSelect, QueueDeclare, TxSelect};
 use quorate_amqp_wire::{Method, ShortString};
 use quorate_queues::{Action, Delivery, Message, Operation, Reply, Settlement};
 use tokio::time::{Instant, timeout_at};
 
 use crate::feed::Link;
 use crate::replica::VirtualHostReplica;
-use crate::requests::Error;
+use crate::requests::{Definition, Error};
 
 const CHANNEL: u16 = 1;
 
@@ -81,6 +81,18 @@ pub async fn call(host: &Arc<VirtualHostReplica>, method: Method) -> Result<Meth
     let mut channel = Channel::open(host)?;
     channel.link.submit([on_channel(method)]);
     channel.method().await
+}
+
+/// Returns once all definitions have taken effect.
+pub async fn define(host: &Arc<VirtualHostReplica>, definitions: Vec<Definition>) -> Result<(), Error> {
+    let mut channel = Channel::open(host)?;
+    let action = |definition| match definition {
+        Definition::Method(method) => on_channel(method),
+        Definition::Defaults(change) => Action::SetDefaults { channel: CHANNEL, change },
+    };
+    // Definitions are not answered, so a method without any effect follows them.
+    channel.link.submit(definitions.into_iter().map(action).chain([on_channel(BasicQos::default())]));
+    channel.method().await.map(drop)
 }
 
 /// Returns once a queue has the message.

@@ -78,6 +78,11 @@ impl VirtualHostReplica {
         self.machine.lock().kind.set_quota_bytes(quota_bytes);
     }
 
+    /// Returns the time by which messages are dated, or 0 if it is not known yet.
+    pub fn now_ms(&self) -> u64 {
+        self.wall_us() / 1_000
+    }
+
     pub fn has_leader(&self) -> bool {
         self.replica.leadership.leader().is_some() && !self.replica.is_cut_off()
     }

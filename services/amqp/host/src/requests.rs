@@ -3,7 +3,9 @@
 use quorate_amqp_wire::{Method, ShortString};
 use quorate_feed::FeedId;
 use quorate_protocol::layout;
-use quorate_queues::{BindingSummary, Census, ImportOutcome, ImportStep, Message, QueueSummary};
+use quorate_queues::{
+    BindingSummary, Census, Defaults, DefaultsChange, ImportOutcome, ImportStep, Message, QueueSummary,
+};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
@@ -28,6 +30,16 @@ pub enum Request {
         step: ImportStep,
         bytes: u64,
     },
+    Defaults,
+    /// Are executed in this order, up to the first that fails.
+    Define(Vec<Definition>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Definition {
+    /// A declaration or a binding, with `no_wait`.
+    Method(Method),
+    Defaults(DefaultsChange),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -39,6 +51,7 @@ pub enum Response {
     Method(Method),
     Imported(ImportOutcome),
     Moved(u64),
+    Defaults(Vec<Defaults>),
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -83,11 +96,13 @@ pub enum Error {
 
 layout!(enum Request "virtual host: request" {
     0 => Report(feed), 1 => Summary, 2 => Queues { after }, 3 => Queue { name, messages }, 4 => Method(method),
-    5 => Publish(message), 6 => Import { step, bytes }, 7 => Move { from, to, count },
+    5 => Publish(message), 6 => Import { step, bytes }, 7 => Move { from, to, count }, 8 => Defaults,
+    9 => Define(definitions),
 });
+layout!(enum Definition "virtual host: definition" { 0 => Method(method), 1 => Defaults(change) });
 layout!(enum Response "virtual host: response" {
     0 => Done, 1 => Summary(summary), 2 => Queues { queues, has_more }, 3 => Queue(details), 4 => Method(method),
-    5 => Imported(outcome), 6 => Moved(count),
+    5 => Imported(outcome), 6 => Moved(count), 7 => Defaults(defaults),
 });
 layout!(struct Summary { census, messages, bytes, block_reason, is_restoring });
 layout!(struct QueueDetails { summary, bindings, messages });

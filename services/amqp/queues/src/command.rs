@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use quorate_amqp_wire::{Exception, Method, Properties, ShortString};
+use quorate_amqp_wire::{Exception, Method, Properties, ShortString, Table};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
@@ -76,6 +76,21 @@ pub enum Action {
         channel: u16,
         operations: Vec<Operation>,
     },
+    /// An operator's command. Only an error is answered.
+    SetDefaults {
+        channel: u16,
+        change: DefaultsChange,
+    },
+}
+
+/// Replaces the [defaults](crate::Defaults) of a prefix.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DefaultsChange {
+    pub prefix: ShortString,
+    /// `None` removes the prefix.
+    pub arguments: Option<Table>,
+    /// The change may drop ready messages.
+    pub is_forced: bool,
 }
 
 /// A part of a transaction.
@@ -135,6 +150,9 @@ impl Action {
             Action::Method { method, .. } => method.variable_bytes(),
             Action::Raise { exception, .. } => exception.text.len(),
             Action::Commit { operations, .. } => operations.iter().map(Operation::weight).sum(),
+            Action::SetDefaults { change: DefaultsChange { prefix, arguments, .. }, .. } => {
+                prefix.len() + arguments.as_ref().map_or(0, |it| it.as_bytes().len())
+            }
             Action::Connect { .. } | Action::Credit { .. } | Action::Disconnect => 0,
         };
         ACTION_OVERHEAD_BYTES + variable
@@ -199,7 +217,9 @@ layout!(enum Action "virtual host: action" {
     4 => Credit { deliveries },
     5 => Disconnect,
     6 => Commit { channel in short, operations },
+    7 => SetDefaults { channel in short, change },
 });
+layout!(struct DefaultsChange { prefix, arguments, is_forced });
 layout!(enum Operation "virtual host: operation" {
     0 => Publish { is_mandatory, message },
     1 => Settle { tag, multiple, settlement },

@@ -36,7 +36,7 @@ pub enum ImportOutcome {
     Accepted { attempt: u64 },
     /// This backup has been restored, and no client has connected since.
     Finished,
-    /// The virtual host has queues, exchanges or bindings that may differ from this backup.
+    /// The virtual host has queues, exchanges, bindings or defaults that may differ from this backup.
     NotEmpty,
     /// A later attempt has begun, or a page is missing.
     Superseded,

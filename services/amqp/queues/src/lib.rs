@@ -26,11 +26,11 @@ mod rules;
 mod state;
 mod stored;
 
-pub use command::{Action, Command, Entry, Message, Operation, Settlement, short};
+pub use command::{Action, Command, DefaultsChange, Entry, Message, Operation, Settlement, short};
 pub use drops::DropReason;
 pub use import::{ImportOutcome, ImportStep, SavedRecord};
 pub use kind::{Report, VirtualHostKind};
 pub use output::{Delivery, MessageId, Output, Reply, Request};
 pub use state::inspection::{BindingSummary, Census, QueueSummary};
 pub use state::transfer::Export;
-pub use state::{REPLY_TO, Usage, VirtualHost};
+pub use state::{Defaults, REPLY_TO, Usage, VirtualHost};

@@ -16,9 +16,9 @@ pub const DELIVERY_OVERHEAD_BYTES: u64 = 256;
 /// The work after which an entry [defers](crate::Output::Executed) its further commands. A command, a
 /// delivery, a step of routing, and each reference or record that is added or removed count as one.
 ///
-/// `Connect` is never deferred, and no command is interrupted. The longest are a fan-out to all queues, a
-/// transaction, and the end of a connection that has many exclusive queues or deliveries. The end of a feed
-/// ends all its connections at once.
+/// `Connect` is never deferred, and no command is interrupted. The longest are a fan-out to all queues, new
+/// defaults for all queues, a transaction, and the end of a connection that has many exclusive queues or
+/// deliveries. The end of a feed ends all its connections at once.
 pub const ENTRY_WORK: usize = 20_000;
 
 /// Copying this much of a message into its dead letter, or after its delay, counts as one unit of
@@ -68,6 +68,8 @@ pub const EXCHANGES: Limit = Limit { max: 100_000, unit: "exchanges", code: Repl
 pub const QUEUES: Limit = Limit { max: 100_000, unit: "queues", code: ReplyCode::PreconditionFailed };
 pub const BINDINGS: Limit = Limit { max: 500_000, unit: "bindings", code: ReplyCode::PreconditionFailed };
 pub const CONSUMERS: Limit = Limit { max: 100_000, unit: "consumers", code: ReplyCode::PreconditionFailed };
+pub const DEFAULTS: Limit =
+    Limit { max: 100, unit: "prefixes with default arguments", code: ReplyCode::PreconditionFailed };
 
 /// Members block their publishers at [`MAX_REFERENCES`], but a fan-out multiplies what they have read by
 /// then.

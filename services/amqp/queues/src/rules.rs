@@ -32,6 +32,20 @@ const COMPARED: [&str; 11] = [
     "x-delivery-limit",
 ];
 
+/// The arguments that can have a default. The others shape a queue, so they cannot change while it exists.
+const WITH_DEFAULTS: [&str; 10] = [
+    "x-expires",
+    "x-message-ttl",
+    "x-dead-letter-exchange",
+    "x-dead-letter-routing-key",
+    "x-dead-letter-strategy",
+    "x-max-length",
+    "x-max-length-bytes",
+    "x-overflow",
+    "x-delivery-limit",
+    "x-consumer-timeout",
+];
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueRules {
     pub message_ttl_ms: Option<u64>,
@@ -85,6 +99,7 @@ type Parsed<T> = Result<T, String>;
 
 struct Arguments<'a> {
     table: &'a Table,
+    defaults: &'a Table,
     queue: &'a dyn Display,
 }
 
@@ -92,13 +107,13 @@ impl Arguments<'_> {
     fn get<T>(&self, name: &str, parse: impl Fn(Value) -> Parsed<T>) -> Result<Option<T>, Exception> {
         let invalid =
             |why| precondition_failed(format_args!("invalid arg '{name}' for {}: {why}", self.queue));
-        self.table.get(name).map(parse).transpose().map_err(invalid)
+        self.table.get(name).or_else(|| self.defaults.get(name)).map(parse).transpose().map_err(invalid)
     }
 }
 
 impl QueueRules {
-    pub fn parse(table: &Table, queue: impl Display) -> Result<QueueRules, Exception> {
-        let arguments = Arguments { table, queue: &queue };
+    pub fn parse(table: &Table, defaults: &Table, queue: impl Display) -> Result<QueueRules, Exception> {
+        let arguments = Arguments { table, defaults, queue: &queue };
         let types = [("classic", false), ("quorum", true)];
         let unsupported = "only the types 'classic' and 'quorum' are supported";
         let is_quorum = arguments.get("x-queue-type", |it| choice(it, &types, unsupported))? == Some(true);
@@ -142,7 +157,11 @@ impl DeadLetterRoute {
         let exchange = arguments.get("x-dead-letter-exchange", name)?;
         let routing_key = arguments.get("x-dead-letter-routing-key", |value| {
             let key = name(value)?;
-            exchange.as_ref().map(|_| key).ok_or_else(|| "routing_key_but_no_dlx_defined".into())
+            // A queue's own key must stay valid when the defaults are removed.
+            let is_own = |name| arguments.table.get(name).is_some();
+            let has_exchange = exchange.is_some()
+                && (is_own("x-dead-letter-exchange") || !is_own("x-dead-letter-routing-key"));
+            has_exchange.then_some(key).ok_or_else(|| "routing_key_but_no_dlx_defined".into())
         })?;
         let strategies = [("at-most-once", false), ("at-least-once", true)];
         let strategy =
@@ -157,13 +176,26 @@ impl DeadLetterRoute {
 
 impl ConsumerRules {
     pub fn parse(table: &Table, queue: impl Display) -> Result<ConsumerRules, Exception> {
-        let arguments = Arguments { table, queue: &queue };
+        let arguments = Arguments { table, defaults: &Table::default(), queue: &queue };
         arguments.get::<()>("x-stream-offset", |_| Err("not supported".into()))?;
         Ok(ConsumerRules {
             priority: arguments.get("x-priority", integer)?.unwrap_or(0),
             timeout_ms: arguments.get("x-consumer-timeout", positive_duration)?,
         })
     }
+}
+
+/// Refuses default arguments that are invalid, or that cannot have a default.
+pub fn check_defaults(defaults: &Table, subject: impl Display) -> Result<(), Exception> {
+    let is_unknown = |name: &&[u8]| !WITH_DEFAULTS.iter().any(|known| known.as_bytes() == *name);
+    if let Some(name) = defaults.fields().map(|(name, _)| name).find(is_unknown) {
+        let name = String::from_utf8_lossy(name);
+        return Err(precondition_failed(format_args!(
+            "the argument '{name:.40}' cannot have a default; these can: {}",
+            WITH_DEFAULTS.map(|known| &known["x-".len()..]).join(", ")
+        )));
+    }
+    QueueRules::parse(defaults, &Table::default(), subject).map(drop)
 }
 
 /// Refuses a declaration whose known arguments differ from those of the existing queue.

@@ -6,15 +6,17 @@
 //! | module | has |
 //! |---|---|
 //! | [`records`], [`keys`] | what is stored, and under which keys |
-//! | [`topology`] | exchanges, queues and bindings |
+//! | [`topology`] | exchanges, queues, bindings and default arguments |
 //! | [`clients`] | connections, channels and consumers |
 //! | [`lists`], [`messages`] | references to messages, and the messages |
 //! | [`arrivals`], [`timers`] | when messages have arrived, and what must happen at which time |
+//! | [`ages`] | for how long messages have waited |
 //! | [`letters`] | the dead letters that are yet to be routed |
 //! | [`room`] | which dead letters and delayed messages wait while the virtual host is full |
 //! | [`execution`], [`backlog`] | the commands, and those that wait for a later entry |
 //! | [`inspection`], [`transfer`] | what operators see; backup and restore |
 
+mod ages;
 mod arrivals;
 mod backlog;
 mod clients;
@@ -47,6 +49,7 @@ use crate::command::{Entry, Message};
 use crate::drops::DropReason;
 use crate::limits::{MAX_BACKLOG_BYTES, MAX_REFERENCES};
 use crate::output::MessageId;
+use ages::Ages;
 use arrivals::Arrivals;
 use backlog::Backlog;
 use clients::Clients;
@@ -58,6 +61,7 @@ use lists::{Lists, Reference};
 use messages::Messages;
 use records::Writes;
 use timers::Timers;
+pub use topology::Defaults;
 use topology::Topology;
 use transfer::Import;
 
@@ -85,6 +89,7 @@ struct Content {
     backlog: Backlog,
     import: Option<Import>,
     arrivals: Arrivals,
+    ages: Ages,
     timers: Timers,
     letters: Letters,
 }
@@ -215,9 +220,10 @@ impl<S: Storage> VirtualHost<S> {
     /// expired. That message may be held, or far from its queue's head, but must not be delivered from now
     /// on.
     pub(crate) fn needs_time(&self, now_ms: u64) -> bool {
-        let Content { counters, arrivals, timers, .. } = &self.content;
+        let Content { counters, messages, arrivals, ages, timers, .. } = &self.content;
         arrivals.has_untimed()
             || timers.has_unstarted()
+            || ages.needs_mark(messages, now_ms)
             || arrivals.has_deadline_between(counters.now_ms, now_ms)
     }
 
@@ -237,7 +243,17 @@ impl<S: Storage> VirtualHost<S> {
         let store = |key: &[u8]| read(&self.store, key);
         let Some(mut writes) = Execution::new(&mut self.content, &store, replies).run(entry) else { return };
         let Content {
-            counters, topology, clients, lists, messages, backlog, arrivals, timers, letters, ..
+            counters,
+            topology,
+            clients,
+            lists,
+            messages,
+            backlog,
+            arrivals,
+            ages,
+            timers,
+            letters,
+            ..
         } = &mut self.content;
         arrivals.flush(&mut writes);
         timers.flush(&mut writes);
@@ -248,6 +264,7 @@ impl<S: Storage> VirtualHost<S> {
         backlog.flush(&mut writes);
         let rewritten: usize = writes.iter().filter_map(|(_, value)| value.as_ref()).map(Bytes::len).sum();
         counters.obsolete_bytes += rewritten as u64 + messages.flush(&mut writes);
+        ages.flush(messages, &mut writes);
         let must_compact = counters.obsolete_bytes >= COMPACTION_BYTES
             || self.store.revision() - self.store.compact_revision() >= COMPACTION_REVISIONS;
         if must_compact {

@@ -13,7 +13,7 @@ import { List } from "../../models/lists.js";
 /**
  * @typedef {{
  *   name: string, ready: number, unacknowledged: number, consumers: number, flags: (typeof FLAGS)[number][],
- *   arguments: Field[],
+ *   oldestAgeMs: number, arguments: Field[], defaults: Field[],
  * }} Queue
  */
 
@@ -82,7 +82,9 @@ export function toQueue(queue) {
     unacknowledged: Number(queue.unacknowledged ?? 0),
     consumers: Number(queue.consumers ?? 0),
     flags: FLAGS.filter((flag) => queue[flag]),
+    oldestAgeMs: Number(queue.oldest_age_ms ?? 0),
     arguments: queue.arguments ?? [],
+    defaults: queue.defaults ?? [],
   };
 }
 

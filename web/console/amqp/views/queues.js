@@ -4,7 +4,7 @@ import { fromText, spellText } from "../../bytes.js";
 import { h } from "../../dom.js";
 import { keyHash } from "../../route.js";
 import { outcome, rowButton } from "../../views/form.js";
-import { button, card, detail, expandable, loaded, preview, table } from "../../views/parts.js";
+import { button, card, detail, duration, expandable, loaded, preview, table } from "../../views/parts.js";
 import { deleteQueue } from "../models/queue.js";
 import { publishCard } from "./forms.js";
 
@@ -36,13 +36,20 @@ function fieldList(fields) {
 
 /** @param {Words} words */
 function queueHeads({ queue: text }) {
-  return [text.ready, text.unacknowledged, text.consumers, text.declared];
+  return [text.ready, text.unacknowledged, text.consumers, text.oldest, text.declared];
+}
+
+/** Rounds down to seconds, or from two minutes or hours on to those. @param {Words} words @param {number} milliseconds */
+function age(words, milliseconds) {
+  const unit = [3_600_000, 60_000].find((length) => milliseconds >= 2 * length) ?? 1000;
+  return milliseconds < unit ? words.queue.new : duration(words, milliseconds - (milliseconds % unit));
 }
 
 /** @param {Words} words @param {Queue} queue */
-function queueCells({ queue: text, locale }, { ready, unacknowledged, consumers, flags }) {
+function queueCells(words, { ready, unacknowledged, consumers, oldestAgeMs, flags }) {
+  const { queue: text, locale } = words;
   const counts = [ready, unacknowledged, consumers].map((count) => count.toLocaleString(locale));
-  return [...counts, flags.map((flag) => text.flags[flag]).join(", ") || "–"];
+  return [...counts, ready === 0 ? "–" : age(words, oldestAgeMs), flags.map((flag) => text.flags[flag]).join(", ") || "–"];
 }
 
 /** @param {Words} words @param {Queue} queue */
@@ -110,11 +117,11 @@ function queueCard(words, model, queue) {
     actions.purge.clear();
     actions.remove.ask(sureDelete(words, queue), words.delete, remove);
   };
-  const cells = [...queueCells(words, queue), fieldList(queue.arguments)];
+  const cells = [...queueCells(words, queue), fieldList(queue.arguments), fieldList(queue.defaults)];
   const purged = actions.purge.result;
   return card(
     text.name,
-    h("div.of-queue", {}, table([...queueHeads(words), text.arguments], [{ key: name, cells }])),
+    h("div.of-queue", {}, table([...queueHeads(words), text.arguments, text.defaults], [{ key: name, cells }])),
     h("div.bar", {}, button(text.purge, askPurge), button(words.delete, askDelete)),
     h("div.sticky", { key: "purge" }, outcome(words, actions.purge)),
     h("div.sticky", { key: "remove" }, outcome(words, actions.remove)),

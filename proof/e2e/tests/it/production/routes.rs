@@ -26,7 +26,8 @@ const FOR_KEYS: &str = "Range RangeStream Put Txn Watch Compact LeaseGrant Lease
     TransactionCommit";
 const FOR_TOPICS: &str = "TopicCreate TopicGet TopicSet TopicRead TopicWrite TopicTrim ConsumerGroupReset \
     ConsumerGroupDelete TransactionCommit TopicDelete";
-const FOR_QUEUES: &str = "QueueList QueueGet QueuePublish QueueMove QueuePurge QueueDelete";
+const FOR_QUEUES: &str =
+    "QueueList QueueGet QueuePublish QueueMove QueuePurge QueueDelete QueueDefaultsList QueueDefine";
 /// What is also called over a WebSocket: the streams of keys, and a sample of the other methods.
 const OVER_WEBSOCKETS: &str = "Watch LeaseKeepAlive Observe Range Put TransactionCommit ApplicationList";
 const PUBLIC_PAGES: &str = "/health /health/cluster /livez /readyz /readyz?verbose /version /console/";

@@ -81,7 +81,8 @@ fn a_restore_closes_the_clients_and_requeues_what_was_held() {
     assert_eq!(error(&cluster.received(early)).0, 320);
     assert!(export(&cluster).is_none(), "half a restore must not be saved");
     assert_eq!(import(&mut cluster, finish), ImportOutcome::Finished);
-    assert_eq!(begin(&mut cluster, "origin"), ImportOutcome::Finished);
+    cluster.run_for(4);
+    assert_eq!(begin(&mut cluster, "origin"), ImportOutcome::Finished, "time alone changes nothing");
     assert_eq!(begin(&mut cluster, "another"), ImportOutcome::NotEmpty);
     assert_restored(&mut cluster);
     assert!(export(&cluster).is_some());

@@ -1,13 +1,14 @@
 //! A host for tests: members with replicas and sockets, and a log that stands in for consensus.
 
 use bytes::{Bytes, BytesMut};
-use quorate_amqp::{Connection, ConnectionKey, Handshake, Identity, Multiplexer, Step};
-use quorate_amqp_wire::ShortString;
+use quorate_amqp::{Connection, ConnectionKey, Event, Handshake, Identity, Multiplexer, Step};
+use quorate_amqp_wire::method::ChannelOpen;
+use quorate_amqp_wire::{Method, ShortString};
 use quorate_group::machine::{self, Input};
 use quorate_group::{Machine, Now, Replicated};
 use quorate_kv::{MemoryStorage, State};
 use quorate_protocol::{Ballot, Entry, EntryKind, Index, LogId, NodeId, Random, Role};
-use quorate_queues::{Output, Report, VirtualHost, VirtualHostKind};
+use quorate_queues::{Action, Output, Reply, Report, VirtualHost, VirtualHostKind};
 
 pub const TICK_MS: u64 = 500;
 pub const FEED_TIMEOUT_TICKS: u32 = 20;
@@ -52,6 +53,8 @@ pub struct Cluster {
     pub leader: usize,
     /// The wall clock of all members, which tests may set. It stands still at 0, which means unknown.
     pub wall_ms: u64,
+    /// The latest error on a channel.
+    refusal: Option<(ConnectionKey, String)>,
     round: u64,
     now_ms: u64,
     random: Random,
@@ -106,6 +109,7 @@ impl Cluster {
             log: Vec::new(),
             leader: 0,
             wall_ms: START_MS,
+            refusal: None,
             round: 0,
             now_ms: 0,
             random,
@@ -125,6 +129,18 @@ impl Cluster {
         let socket = &mut self.sockets[socket];
         socket.input.extend_from_slice(bytes);
         socket.connection().into_iter().for_each(Connection::on_read);
+    }
+
+    /// Executes an operator's action on channel 1 of a connection without a socket, as the first member
+    /// would. Returns the text of its error.
+    pub fn operate(&mut self, action: Action) -> Result<(), String> {
+        let multiplexer = &mut self.members[0].multiplexer;
+        let key = multiplexer.add_connection();
+        let open = Action::Method { channel: 1, method: ChannelOpen::default().into() };
+        multiplexer.submit(key, [Action::Connect { wants_cancel: false }, open, action]);
+        multiplexer.remove_connection(key);
+        self.settle();
+        self.refusal.take_if(|(refused, _)| *refused == key).map_or(Ok(()), |(_, why)| Err(why))
     }
 
     pub fn hang_up(&mut self, socket: usize) {
@@ -200,6 +216,9 @@ impl Cluster {
         let multiplexer = &mut self.members[member].multiplexer;
         let events = Vec::from_iter(outputs.into_iter().filter_map(|output| multiplexer.on_output(output)));
         for (key, event) in events {
+            if let Event::Reply { reply: Reply::Method(Method::ChannelClose(close)), .. } = &event {
+                self.refusal = Some((key, close.reply_text.to_string()));
+            }
             let connection = self.sockets.iter_mut().find_map(|socket| match &mut socket.stage {
                 Stage::Open(own, connection) if *own == key => Some(connection),
                 _ => None,

@@ -146,7 +146,7 @@ fn dead_letters_that_wait_count_for_their_queue_and_end_with_it_at_once() {
         (0..5).for_each(|_| cluster.publish(client, "q", ["mm"]));
         cluster.run_for(40);
         assert_eq!(dropped(&cluster), [("maxlen", 2)]);
-        let summary = cluster.members[0].state.queues("q").next().unwrap();
+        let summary = cluster.members[0].state.queues("q", 0).next().unwrap();
         assert_eq!((summary.ready, summary.unacknowledged), (0, 3));
         let other = cluster.connect(0);
         let refused = cluster.call(other, QueueDelete { if_empty: true, ..delete.clone() });

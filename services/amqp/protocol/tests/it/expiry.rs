@@ -22,13 +22,13 @@ fn expired(cluster: &Cluster) -> u64 {
     cluster.members[cluster.leader].state.dropped(DropReason::Expired)
 }
 
-fn end_feed(cluster: &mut Cluster) {
+pub fn end_feed(cluster: &mut Cluster) {
     let feed = cluster.members[0].state.feeds().open().next().unwrap();
     cluster.proposals.push(Writer::whole(&Entry::Feed(quorate_feed::Entry::End { feed })));
 }
 
 /// Lets time pass without serving sockets, and so without opening a feed.
-fn tick_alone(cluster: &mut Cluster) {
+pub fn tick_alone(cluster: &mut Cluster) {
     cluster.tick(|_| true);
     while let Some(proposal) = cluster.proposals.pop() {
         cluster.commit(EntryKind::Command, proposal);

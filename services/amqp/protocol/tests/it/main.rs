@@ -1,11 +1,13 @@
 //! Connections and a virtual host together, driven by the bytes of clients.
 
+mod ages;
 mod backpressure;
 mod backup;
 mod client;
 mod cluster;
 mod connections;
 mod dead_letters;
+mod defaults;
 mod delays;
 mod differential;
 mod direct_replies;

@@ -8,6 +8,7 @@ mod bindings;
 mod channels;
 mod consuming;
 mod dead_letters;
+mod defaults;
 mod delays;
 mod direct_replies;
 mod dispatch;
@@ -225,6 +226,10 @@ impl<'a> Execution<'a> {
                     open.map_or(Ok(()), |channel| self.publish(channel, is_mandatory, message))
                 });
                 (channel, result.map_err(|it| it.caused_by(BasicPublish::ID)))
+            }
+            Action::SetDefaults { channel, change } => {
+                let open = self.open_channel(connection, channel);
+                (channel, open.and_then(|open| open.map_or(Ok(()), |_| self.set_defaults(change))))
             }
             Action::Commit { channel, operations } => {
                 let result = self

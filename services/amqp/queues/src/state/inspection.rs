@@ -8,7 +8,7 @@ use quorate_kv::Storage;
 use quorate_protocol::{NodeId, layout};
 
 use super::records::QueueId;
-use super::{REPLY_TO, VirtualHost};
+use super::{Defaults, REPLY_TO, VirtualHost};
 use crate::command::Message;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,7 +25,11 @@ pub struct QueueSummary {
     /// Includes the dead letters that wait for another attempt or for room.
     pub unacknowledged: u64,
     pub consumers: u64,
+    /// For [about](super::ages) how long the oldest ready message has been in the queue.
+    pub oldest_age_ms: u64,
     pub arguments: Table,
+    /// The further arguments that the queue has from its [`Defaults`].
+    pub defaults: Table,
     pub is_durable: bool,
     pub is_exclusive: bool,
     pub is_auto_delete: bool,
@@ -40,7 +44,8 @@ pub struct BindingSummary {
 
 layout!(struct Census { queues, connections, consumers });
 layout!(struct QueueSummary {
-    name, ready, unacknowledged, consumers, arguments; flags is_durable, is_exclusive, is_auto_delete
+    name, ready, unacknowledged, consumers, oldest_age_ms, arguments, defaults;
+    flags is_durable, is_exclusive, is_auto_delete
 });
 layout!(struct BindingSummary { exchange, routing_key, arguments });
 
@@ -56,7 +61,7 @@ impl<S: Storage> VirtualHost<S> {
 
     /// Returns the queues from this name on, in order, without those of direct replies. The call
     /// visits all unacknowledged deliveries.
-    pub fn queues(&self, from: &str) -> impl Iterator<Item = QueueSummary> {
+    pub fn queues(&self, from: &str, now_ms: u64) -> impl Iterator<Item = QueueSummary> {
         let mut unacknowledged = BTreeMap::<QueueId, u64>::new();
         for channel in self.content.clients.channels.values() {
             for reference in self.content.lists.iter(channel.unacknowledged) {
@@ -66,18 +71,30 @@ impl<S: Storage> VirtualHost<S> {
         let is_visible = |id: &QueueId| !self.content.topology.queues[*id].name.starts_with(REPLY_TO);
         self.content.topology.queues_from(from).filter(is_visible).map(move |id| {
             let queue = &self.content.topology.queues[id];
+            let oldest = self.content.lists.oldest(queue.ready);
+            let defaults = self.content.topology.defaults_for(&queue.name);
+            let is_declared = |name: &[u8]| queue.arguments.fields().any(|(own, _)| own == name);
             QueueSummary {
                 name: queue.name.clone(),
                 ready: self.content.lists.count(queue.ready) as u64,
                 unacknowledged: unacknowledged.get(&id).copied().unwrap_or(0)
                     + self.content.letters.postponed_count(queue.ready),
                 consumers: self.content.clients.consumers_by_queue().count(id) as u64,
+                oldest_age_ms: oldest.map_or(0, |message| self.content.ages.age_ms(message, now_ms)),
                 arguments: queue.arguments.clone(),
+                defaults: defaults.fields().filter(|(name, _)| !is_declared(name)).collect(),
                 is_durable: queue.is_durable,
                 is_exclusive: queue.owner.is_some(),
                 is_auto_delete: queue.is_auto_delete,
             }
         })
+    }
+
+    /// Returns the defaults in the order of their prefixes.
+    pub fn defaults(&self) -> Vec<Defaults> {
+        let mut defaults = Vec::from_iter(self.content.topology.defaults.values().cloned());
+        defaults.sort_unstable_by(|one, other| one.prefix.cmp(&other.prefix));
+        defaults
     }
 
     pub fn bindings(&self, queue: &str) -> impl Iterator<Item = BindingSummary> {

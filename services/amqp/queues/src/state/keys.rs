@@ -28,6 +28,11 @@ pub const TIMER: u8 = 15;
 pub const LETTER: u8 = 16;
 /// By queue.
 pub const LETTER_TURN: u8 = 17;
+/// By exchange.
+pub const ABANDONED: u8 = 18;
+/// By the last id that it covers.
+pub const AGE_MARK: u8 = 19;
+pub const DEFAULTS: u8 = 20;
 /// The highest key.
 pub const IMPORT: u8 = 255;
 
@@ -45,5 +50,3 @@ pub fn parse(key: &[u8]) -> Option<(u8, Vec<u64>)> {
     let (numbers, []) = rest.as_chunks() else { return None };
     Some((*kind, numbers.iter().copied().map(u64::from_be_bytes).collect()))
 }
-/// By exchange.
-pub const ABANDONED: u8 = 18;

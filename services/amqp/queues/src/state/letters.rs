@@ -74,11 +74,11 @@ impl Letters {
         self.letters.insert(id, letter);
     }
 
-    /// Takes the next letter in line. `turn` must be a new id.
-    pub fn pop(&mut self, turn: u64) -> Option<Letter> {
+    /// Takes the next letter in line. `turn` must return a new id.
+    pub fn pop(&mut self, turn: impl FnOnce() -> u64) -> Option<Letter> {
         let queue = self.next()?;
         let id = self.turns.pop(queue)?;
-        self.turns.end_turn(queue, turn);
+        self.turns.end_turn(queue, turn());
         Some(self.letters.remove(id))
     }
 

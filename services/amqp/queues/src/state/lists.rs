@@ -90,6 +90,15 @@ impl Lists {
         self.items.get(&list)?.references.values().next()
     }
 
+    /// Returns the earliest message of a queue's list, whatever its priority.
+    pub fn oldest(&self, list: ListId) -> Option<MessageId> {
+        let references = &self.items.get(&list)?.references;
+        let of_next_priority = |(position, _): &(&u64, _)| {
+            references.range((**position | ((1 << PLACE_BITS) - 1)).checked_add(1)?..).next()
+        };
+        core::iter::successors(references.first_key_value(), of_next_priority).map(|(_, it)| it.message).min()
+    }
+
     pub fn iter(&self, list: ListId) -> impl Iterator<Item = &Reference> {
         self.items.get(&list).into_iter().flat_map(|items| items.references.values())
     }

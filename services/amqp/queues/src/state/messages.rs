@@ -2,6 +2,7 @@
 //! content is only in the store.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use core::ops::RangeInclusive;
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Reader, Writer};
@@ -42,6 +43,14 @@ impl Messages {
 
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    pub fn last(&self) -> Option<MessageId> {
+        self.heads.keys().next_back().copied()
+    }
+
+    pub fn has_any(&self, ids: RangeInclusive<MessageId>) -> bool {
+        self.heads.range(ids).next().is_some()
     }
 
     pub fn size(&self, id: MessageId) -> Option<u32> {

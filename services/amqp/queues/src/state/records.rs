@@ -38,7 +38,8 @@ ids!(
     ListId,
     DeferredId,
     TimerId,
-    LetterId
+    LetterId,
+    DefaultsId
 );
 
 /// Indexing panics for an absent id. Use it only for an id that an index or an owning record has supplied.
@@ -65,6 +66,10 @@ impl<I: Copy + Ord + Into<u64>, T: Encode> Records<I, T> {
 
     pub fn values(&self) -> impl Iterator<Item = &T> {
         self.records.values()
+    }
+
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (I, &T)> {
+        self.records.iter().map(|(id, record)| (*id, record))
     }
 
     /// Returns the first record whose id is at least `id`.

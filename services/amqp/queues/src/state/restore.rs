@@ -12,8 +12,8 @@ use super::clients::{Channel, Connection, Consumer};
 use super::letters::Letter;
 use super::lists::Page;
 use super::records::{
-    BindingId, ChannelId, ConnectionId, ConsumerId, DeferredId, ExchangeId, LetterId, ListId, QueueId,
-    TimerId,
+    BindingId, ChannelId, ConnectionId, ConsumerId, DefaultsId, DeferredId, ExchangeId, LetterId, ListId,
+    QueueId, TimerId,
 };
 use super::timers::{Purpose, Timer};
 use super::topology::{Binding, Destination, Queue};
@@ -23,12 +23,14 @@ use crate::output::MessageId;
 const KEY: Malformed = Malformed("virtual host: key");
 
 /// A record is loaded after those that it refers to.
-const ORDER: [u8; 19] = [
+const ORDER: [u8; 21] = [
     keys::IMPORT,
     keys::COUNTERS,
     keys::FEED,
     keys::MESSAGE,
     keys::ARRIVAL,
+    keys::AGE_MARK,
+    keys::DEFAULTS,
     keys::LIST,
     keys::PAGE,
     keys::CONNECTION,
@@ -83,6 +85,7 @@ impl Content {
         content.lists.mark_stored();
         content.backlog.mark_stored();
         content.arrivals.mark_stored();
+        content.ages.mark_stored();
         content.timers.mark_stored();
         content.letters.mark_stored();
         Ok(content)
@@ -146,6 +149,7 @@ impl Content {
                 clients.add_channel(ChannelId(id), channel);
             }
             keys::EXCHANGE => topology.add_exchange(ExchangeId(id), Reader::whole(value)?),
+            keys::DEFAULTS => topology.defaults.insert(DefaultsId(id), Reader::whole(value)?),
             keys::QUEUE => {
                 let queue: Queue = Reader::whole(value)?;
                 require(lists.is_owned(queue.ready))?;
@@ -176,9 +180,10 @@ impl Content {
     }
 
     fn load_timed_record(&mut self, kind: u8, id: u64, value: Bytes) -> Result<(), Malformed> {
-        let Content { topology, clients, lists, messages, arrivals, letters, .. } = self;
+        let Content { topology, clients, lists, messages, arrivals, ages, letters, .. } = self;
         match kind {
             keys::ARRIVAL => arrivals.load(id, Reader::whole(value)?),
+            keys::AGE_MARK => ages.load(id, Reader::whole(value)?),
             keys::LETTER => {
                 let letter: Letter = Reader::whole(value)?;
                 require(messages.size(letter.message).is_some())?;

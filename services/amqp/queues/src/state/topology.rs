@@ -1,4 +1,4 @@
-//! Exchanges, queues and the bindings between them, with their indexes.
+//! Exchanges, queues and the bindings between them, with their indexes; and the default arguments of queues.
 //!
 //! The default exchange has no record: it routes to the queue that the routing key names.
 
@@ -12,7 +12,9 @@ use quorate_amqp_wire::{ShortString, Table};
 use quorate_protocol::layout;
 
 use super::keys;
-use super::records::{BindingId, ConnectionId, ExchangeId, ListId, MultiMap, QueueId, Records, Writes};
+use super::records::{
+    BindingId, ConnectionId, DefaultsId, ExchangeId, ListId, MultiMap, QueueId, Records, Writes,
+};
 use crate::rules::QueueRules;
 use crate::{delay, matching};
 
@@ -44,10 +46,18 @@ pub struct Queue {
     /// The connection to which the queue is exclusive.
     pub owner: Option<ConnectionId>,
     pub ready: ListId,
+    /// As they were declared. The rules also follow the [`Defaults`].
     pub arguments: Table,
     pub rules: QueueRules,
     pub is_durable: bool,
     pub is_auto_delete: bool,
+}
+
+/// The arguments that a queue has unless it declares them, if this is the longest prefix of its name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Defaults {
+    pub prefix: ShortString,
+    pub arguments: Table,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,8 +82,17 @@ layout!(struct Exchange {
     name, kind, alternate, arguments; flags is_durable, is_auto_delete, is_internal, is_delaying
 });
 layout!(struct Queue { name, owner, ready, arguments, rules; flags is_durable, is_auto_delete });
+layout!(struct Defaults { prefix, arguments });
 layout!(enum Destination "virtual host: destination" { 0 => Queue(queue), 1 => Exchange(exchange) });
 layout!(struct Binding { source, destination, routing_key, arguments });
+
+impl Defaults {
+    /// Returns the arguments of the longest prefix of a queue's name.
+    pub(crate) fn choose<'a>(all: impl IntoIterator<Item = &'a Defaults>, queue: &str) -> Table {
+        let matching = all.into_iter().filter(|it| queue.starts_with(&*it.prefix));
+        matching.max_by_key(|it| it.prefix.len()).map(|it| it.arguments.clone()).unwrap_or_default()
+    }
+}
 
 impl Exchange {
     /// Returns the type as it was declared.
@@ -112,6 +131,7 @@ pub struct Topology {
     pub exchanges: Records<ExchangeId, Exchange>,
     pub queues: Records<QueueId, Queue>,
     bindings: Records<BindingId, Binding>,
+    pub defaults: Records<DefaultsId, Defaults>,
     /// The deleted exchanges whose delayed messages await cleanup. The values have no meaning.
     pub abandoned: Records<ExchangeId, bool>,
     exchanges_by_name: BTreeMap<ShortString, ExchangeId>,
@@ -138,6 +158,11 @@ impl Topology {
         self.queues_by_name.range::<str, _>((Bound::Included(name), Bound::Unbounded)).map(|(_, id)| *id)
     }
 
+    /// Returns the default arguments of the queue with this name.
+    pub fn defaults_for(&self, queue: &str) -> Table {
+        Defaults::choose(self.defaults.values(), queue)
+    }
+
     pub fn bindings_to(&self, queue: QueueId) -> impl Iterator<Item = &Binding> {
         self.bindings_by_destination
             .to_vec(Destination::Queue(queue))
@@ -158,7 +183,7 @@ impl Topology {
     }
 
     pub fn record_count(&self) -> usize {
-        self.exchanges.count() + self.queues.count() + self.bindings.count()
+        self.exchanges.count() + self.queues.count() + self.bindings.count() + self.defaults.count()
     }
 
     pub fn argument_bytes(&self) -> usize {
@@ -290,6 +315,7 @@ impl Topology {
         self.exchanges.mark_stored();
         self.queues.mark_stored();
         self.bindings.mark_stored();
+        self.defaults.mark_stored();
         self.abandoned.mark_stored();
     }
 
@@ -297,6 +323,7 @@ impl Topology {
         self.exchanges.flush(keys::EXCHANGE, writes);
         self.queues.flush(keys::QUEUE, writes);
         self.bindings.flush(keys::BINDING, writes);
+        self.defaults.flush(keys::DEFAULTS, writes);
         self.abandoned.flush(keys::ABANDONED, writes);
     }
 }

@@ -159,6 +159,8 @@ fn check_routes(machine: &Machine, owner: &App, guest: &App, granted: &[&str]) {
             "QueueMove",
             &json!({ "virtual_host": owner.name, "from": "routed", "to": "signed", "count": 1 }),
         ),
+        ("read", "QueueDefaultsList", &json!({ "virtual_host": owner.name })),
+        ("admin", "QueueDefine", &json!({ "virtual_host": owner.name, "queues": [{ "name": "defined" }] })),
         ("admin", "QueuePurge", &queue),
         ("admin", "QueueDelete", &queue),
         ("root", "VirtualHostSet", &host),

@@ -77,7 +77,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Returns true if a queue has dead letters that have not left it, or messages that are due to become some.
+    /// Returns true if a queue has dead letters that have not left it, or messages that are about to be such.
     pub(super) fn owes_dead_letters(&self, id: QueueId) -> bool {
         let queue = &self.content.topology.queues[id];
         let letters = &self.content.letters;

@@ -19,6 +19,7 @@ impl Execution<'_> {
     pub(super) fn expire(&mut self, now_ms: u64, last_id: u64, leading_since_ms: u64) {
         self.content.counters.now_ms = now_ms;
         self.content.arrivals.set_time(last_id, now_ms);
+        self.content.ages.mark(&self.content.messages, last_id, now_ms);
         for has_source in [false, true] {
             self.start_timers(has_source, last_id, now_ms);
         }
@@ -37,7 +38,7 @@ impl Execution<'_> {
         self.fire_by_source(now_ms);
         self.work = 0;
         while self.work < ENTRY_WORK
-            && let Some(letter) = self.content.letters.pop(self.content.counters.next_id())
+            && let Some(letter) = self.content.letters.pop(|| self.content.counters.next_id())
         {
             self.run_and_dispatch(|this| this.forward(letter, Deadline::After(0)));
         }

@@ -114,7 +114,8 @@ impl Execution<'_> {
         let owner = declare.exclusive.then_some(self.content.clients.channels[channel].connection);
         // An exclusive queue ends with its connection, whatever the client asks for.
         let is_durable = declare.durable && !declare.exclusive;
-        let rules = QueueRules::parse(&declare.arguments, subject)?;
+        let rules =
+            QueueRules::parse(&declare.arguments, &self.content.topology.defaults_for(&name), subject)?;
         if let Some(id) = self.content.topology.queue_named(&name) {
             let current = &self.content.topology.queues[id];
             if owner != current.owner {

@@ -1,0 +1,88 @@
+//! Sets the default arguments of queues. They take effect at once, also in the queues that exist.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use quorate_amqp_wire::Exception;
+
+use super::Execution;
+use super::direct_replies::is_reply_queue;
+use crate::arguments::precondition_failed;
+use crate::command::DefaultsChange;
+use crate::limits;
+use crate::rules::{self, Overflow, QueueRules};
+use crate::state::records::{DefaultsId, QueueId};
+use crate::state::timers::Purpose;
+use crate::state::topology::Defaults;
+
+impl Execution<'_> {
+    pub(super) fn set_defaults(&mut self, change: DefaultsChange) -> Result<(), Exception> {
+        let DefaultsChange { prefix, arguments, is_forced } = change;
+        let topology = &self.content.topology;
+        let current = topology.defaults.iter().find(|(_, it)| it.prefix == prefix).map(|(id, _)| id);
+        let wanted = arguments.map(|arguments| Defaults { prefix: prefix.clone(), arguments });
+        if let Some(wanted) = &wanted {
+            rules::check_defaults(&wanted.arguments, format!("the defaults of the prefix '{prefix}'"))?;
+            limits::DEFAULTS.check(topology.defaults.count() + usize::from(current.is_none()))?;
+        }
+        let others = topology.defaults.values().filter(|it| it.prefix != prefix);
+        let all = Vec::from_iter(others.chain(&wanted).cloned());
+        let changed = self.changed_rules(&prefix, &all);
+        if !is_forced {
+            changed.iter().try_for_each(|(queue, rules)| self.refuse_loss(*queue, rules))?;
+        }
+        match (wanted, current) {
+            (Some(wanted), _) => {
+                let id = current.unwrap_or_else(|| DefaultsId(self.content.counters.next_id()));
+                self.content.topology.defaults.insert(id, wanted);
+            }
+            (None, Some(id)) => _ = self.content.topology.defaults.remove(id),
+            (None, None) => {}
+        }
+        changed.into_iter().for_each(|(queue, rules)| self.set_rules(queue, rules));
+        Ok(())
+    }
+
+    /// Returns the queues with this prefix that would have other rules under these defaults.
+    fn changed_rules(&mut self, prefix: &str, defaults: &[Defaults]) -> Vec<(QueueId, QueueRules)> {
+        let topology = &self.content.topology;
+        let queues = topology.queues_from(prefix).map(|id| (id, &topology.queues[id]));
+        let mut changed = Vec::new();
+        for (id, queue) in queues.take_while(|(_, queue)| queue.name.starts_with(prefix)) {
+            self.work += 1 + queue.arguments.as_bytes().len() / limits::HEADER_STEP_BYTES;
+            // Both tables have been checked, and so the rules are valid.
+            let rules =
+                QueueRules::parse(&queue.arguments, &Defaults::choose(defaults, &queue.name), &queue.name);
+            let rules = rules.ok().filter(|rules| *rules != queue.rules && !is_reply_queue(&queue.name));
+            changed.extend(rules.map(|rules| (id, rules)));
+        }
+        changed
+    }
+
+    /// Refuses rules that could drop the ready messages of a queue: at once, together with the queue, or
+    /// because they keep their TTL and lose their dead-letter exchange.
+    fn refuse_loss(&self, id: QueueId, rules: &QueueRules) -> Result<(), Exception> {
+        let queue = &self.content.topology.queues[id];
+        let ready = self.content.lists.count(queue.ready) as u64;
+        let overflows = rules.overflow == Overflow::DropHead
+            && rules.is_exceeded_by(ready, self.content.lists.body_bytes(queue.ready));
+        let expires_sooner =
+            rules.expires_ms.unwrap_or(u64::MAX) < queue.rules.expires_ms.unwrap_or(u64::MAX);
+        let loses_dead_letters = queue.rules.dead_letters.is_some() && rules.dead_letters.is_none();
+        if overflows || (expires_sooner || loses_dead_letters) && ready != 0 {
+            let subject = self.subject("queue", &queue.name);
+            return Err(precondition_failed(format_args!("the defaults could drop messages of {subject}")));
+        }
+        Ok(())
+    }
+
+    fn set_rules(&mut self, id: QueueId, rules: QueueRules) {
+        let expires_ms = rules.expires_ms;
+        let before = core::mem::replace(&mut self.content.topology.queues[id].rules, rules);
+        if before.expires_ms != expires_ms {
+            self.content.timers.cancel(Purpose::Unused(id));
+            self.renew(id);
+        }
+        self.to_dispatch.push_back(id);
+    }
+}
