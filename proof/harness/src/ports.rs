@@ -1,8 +1,8 @@
 //! Free ports on the loopback interface.
 //!
 //! A port that is free now may belong to another test, whose member is stopped or has not started yet. So a
-//! process reserves a block of ports before it uses any of them. The reservation is an abstract Unix socket:
-//! like a port, its name is unique in a network namespace, and is released when the process ends.
+//! process reserves the blocks of ports before it uses any of them. The reservation is an abstract Unix
+//! socket: like a port, its name is unique in a network namespace, and is released when the process ends.
 
 use std::collections::VecDeque;
 use std::os::linux::net::SocketAddrExt;
@@ -36,22 +36,27 @@ pub fn free_pairs(pairs: u16) -> u16 {
         // `quorate dev` serves its cache 4,000 ports (40 blocks) above its client ports. Shift every other
         // run of 40 blocks by 5, so that those cache ports fall into the gaps between another test's members.
         let base = (10_000 + 100 * block + block / 40 % 2 * 5) as u16;
-        if FIXED_BLOCKS.contains(&block) {
+        let blocks = block..=block_of(base + 10 * pairs.max(1) - 1);
+        if blocks.clone().any(|block| FIXED_BLOCKS.contains(&block)) {
             continue;
         }
         // Reserve first: a probe of another test's port could make its member fail to bind.
-        let Some(reservation) = reserve(base) else { continue };
+        let Some(reservations) = blocks.map(reserve).collect::<Option<Vec<_>>>() else { continue };
         if (0..pairs).all(|at| [0, 1, 2, 3, 4, 6].iter().all(|offset| is_free(base + at * 10 + offset))) {
-            keep(reservation);
+            reservations.into_iter().for_each(keep);
             return base;
         }
     }
     panic!("no free ports");
 }
 
-/// Reserves the block that begins at this port. Returns `None` if it is reserved already.
-fn reserve(base: u16) -> Option<UnixDatagram> {
-    let name = SocketAddr::from_abstract_name(format!("quorate-test-ports-{base}")).expect("a short name");
+fn block_of(port: u16) -> u32 {
+    (u32::from(port) - 10_000) / 100
+}
+
+/// Returns `None` if the block is reserved already.
+fn reserve(block: u32) -> Option<UnixDatagram> {
+    let name = SocketAddr::from_abstract_name(format!("quorate-test-ports-{block}")).expect("a short name");
     UnixDatagram::bind_addr(&name).ok()
 }
 
@@ -79,9 +84,10 @@ mod tests {
 
     #[test]
     fn ports_are_reserved_before_anything_listens_on_them() {
-        let port = free_pairs(1);
-        assert!(is_free(port));
-        assert!(reserve(port).is_none());
+        let port = free_pairs(24);
+        for of_member in (port..).step_by(10).take(24) {
+            assert!(is_free(of_member) && reserve(block_of(of_member)).is_none(), "{of_member}");
+        }
     }
 
     #[test]
