@@ -22,10 +22,10 @@ fn publish_until_blocked(amqp: &mut Amqp, queue: &str, body: &[u8]) -> (usize, S
 }
 
 /// Acknowledges this many messages, with a new consumer.
-fn consume(mut amqp: Amqp, queue: &str, count: usize) {
-    amqp.consume(queue, 10).expect("a consumer");
-    (0..count).for_each(|_| amqp.delivery().and_then(|it| amqp.ack(it.tag)).expect("a delivery"));
-    amqp.close().expect("closed");
+fn consume(mut amqp: Amqp, queue: &str, count: usize) -> Result<(), Failure> {
+    amqp.consume(queue, 10)?;
+    (0..count).try_for_each(|_| amqp.delivery().and_then(|it| amqp.ack(it.tag)))?;
+    amqp.close()
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn the_quota_blocks_publishers_until_consumers_make_room() {
     assert_eq!(json(&cluster, 0, "vhost list")["vhosts"][0]["usage"]["blocked"], reason);
     assert_refused(&cluster, 0, "queue publish work more", "quota");
 
-    consume(connect(&cluster, 0), "work", confirmed);
+    consume(connect(&cluster, 0), "work", confirmed).expect("all are delivered");
     publisher.await_confirms().expect("the publisher is released");
     assert_eq!(publisher.count("work").expect("a count"), 1);
     cluster.shows(0, "quorate_amqp_blocked{vhost=\"default\"} 0");
@@ -64,7 +64,9 @@ mod long {
     use crate::detection::leave_free;
     use crate::files::space::RESERVE_BYTES;
     use crate::queues::load::Load;
-    use crate::queues::{assert_holds, await_count, await_state, connect_to, fill, leader, others, setup};
+    use crate::queues::{
+        CONNECTION_FORCED, assert_holds, await_count, await_state, connect_to, fill, leader, others, setup,
+    };
 
     const DISK_BYTES: u64 = 256 << 20;
 
@@ -101,7 +103,7 @@ mod long {
         others(full).iter().for_each(|&at| leave_free(&cluster, at, &disks[at], RESERVE_BYTES / 2));
         let (confirmed, reason) = publish_until_blocked(&mut publisher, "small", b"more");
         assert!(reason.contains("disk"), "{reason}");
-        consume(connect(&cluster, full), "small", confirmed + 1);
+        consume(connect(&cluster, full), "small", confirmed + 1).expect("all are delivered");
         disks.iter().for_each(|disk| disk.resize(DISK_BYTES));
         publisher.await_confirms().expect("the publisher is released");
     }
@@ -114,8 +116,13 @@ mod long {
         let (confirmed, reason) = publish_until_blocked(&mut publisher, "work", &[7; 500_000]);
         assert!(reason.contains("disk"), "{reason}");
         cluster.await_write(&[0]);
-        consume(connect(&cluster, 0), "work", confirmed);
-        publisher.await_confirms().expect("the publisher is released");
+        // The disks recover one by one. After the second, the third member may withdraw its replica until its
+        // own disk has recovered, and that closes its connections.
+        for outcome in [consume(connect(&cluster, 0), "work", confirmed), publisher.await_confirms()] {
+            outcome.unwrap_or_else(|failure| assert_eq!(failure.code(), CONNECTION_FORCED, "{failure}"));
+        }
+        await_state(&cluster, 0, "healthy");
+        wait_until!(connect(&cluster, 0).put("work", "later").is_ok(), TIMEOUT, "publishers stay blocked");
     }
 
     /// Together, the unfinished messages exceed the memory for connections. Half of them are relayed.
