@@ -49,6 +49,7 @@ step simulate 100 --protocol files --set files.has_paging=1,retain_entries=2,che
 step simulate 200 --protocol files --set files.has_block_index=1
 step simulate 600 --protocol caches
 step simulate 600 --protocol shards
+step simulate 600 --protocol queues
 step simulate 2000 --protocol mirror
 step "$lab" search
 

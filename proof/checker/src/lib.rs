@@ -11,6 +11,7 @@
 //! | Linearizability of a bucket | [`objects`] | changes, reads and listings of objects | the same |
 //! | RecordSent … CommitKept | [`topics`] | what producers and consumers have seen | Kafka's delivery guarantees; KIP-98 |
 //! | AtMostOnce … Linearizability of a cache | [`caches`] | appends and reads | Kingsbury & Alvaro 2020 |
+//! | ConfirmOrder … DropsCounted | [`queues`] | what publishers and workers have seen | `docs/amqp/README.md` |
 //! | RevisionOrder | [`revision_order`] | client operations | etcd API guarantees (revisions) |
 //! | EventHistory | [`events`] | the store's events | etcd data model (revision, version) |
 //! | Acknowledged | [`acknowledged`] | operations and events | etcd API guarantees (durability) |
@@ -70,6 +71,7 @@ pub mod log_matching;
 pub mod objects;
 pub mod one_value_per_ballot;
 pub mod promise;
+pub mod queues;
 pub mod replay;
 pub mod revision_order;
 pub mod state_hash;

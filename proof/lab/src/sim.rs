@@ -236,7 +236,7 @@ mod tests {
         let unknown = mistake("sim --protocol chain");
         assert_eq!(
             unknown,
-            "no world runs the protocol \"chain\": choose one of raft, paxos, zab, two-phase, three-phase, chord, files, topics, caches, mirror, shards, consensus, or all"
+            "no world runs the protocol \"chain\": choose one of raft, paxos, zab, two-phase, three-phase, chord, files, topics, caches, mirror, shards, queues, consensus, or all"
         );
         let foreign = mistake("sim --protocol zab --plant largest-value");
         assert_eq!(foreign, "the bug largest-value is one of paxos, not of zab: add --protocol paxos");
@@ -261,6 +261,7 @@ mod tests {
             "caches",
             "mirror",
             "shards",
+            "queues",
         ];
         assert_eq!(protocols("sim --protocol all"), all);
         assert_eq!(protocols("sim --protocol consensus"), all[..3]);

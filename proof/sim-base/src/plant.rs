@@ -18,6 +18,7 @@
 //! | the object store | the host in `quorate-sim-files` |
 //! | topics | `shard`, and the hosts in `quorate-sim-files` |
 //! | caches | the rules in `quorate-sim-caches` |
+//! | queues | the host in `quorate-sim-queues` |
 //! | mirrors | the rules and the host in `quorate-sim-mirror` |
 //!
 //! # Mistakes that are not planted
@@ -84,9 +85,14 @@ thread_local! {
     static PLANTED: Cell<Option<Plant>> = const { Cell::new(None) };
 }
 
+/// Returns the bug of the run on this thread.
+pub fn planted() -> Option<Plant> {
+    PLANTED.get()
+}
+
 /// Returns true if the run on this thread has this bug.
 pub fn is_planted(plant: Plant) -> bool {
-    PLANTED.get() == Some(plant)
+    planted() == Some(plant)
 }
 
 /// Calls `run` with a bug planted.
@@ -104,6 +110,7 @@ mod keyspace;
 pub mod paxos;
 pub mod raft;
 mod scopes;
+mod service_table;
 mod shard;
 mod store;
 mod table;

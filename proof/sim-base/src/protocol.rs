@@ -27,10 +27,12 @@ pub enum Protocol {
     Mirror,
     /// A sharded cache that grows and shrinks.
     Shards,
+    /// A virtual host with AMQP's queues, whose log uses one of the consensus protocols.
+    Queues,
 }
 
 impl Protocol {
-    pub const ALL: [Protocol; 11] = [
+    pub const ALL: [Protocol; 12] = [
         Protocol::Raft,
         Protocol::Paxos,
         Protocol::Zab,
@@ -42,6 +44,7 @@ impl Protocol {
         Protocol::Caches,
         Protocol::Mirror,
         Protocol::Shards,
+        Protocol::Queues,
     ];
 
     pub const CONSENSUS: [Protocol; 3] = [Protocol::Raft, Protocol::Paxos, Protocol::Zab];
@@ -61,6 +64,7 @@ impl Protocol {
             Protocol::Caches => "caches",
             Protocol::Mirror => "mirror",
             Protocol::Shards => "shards",
+            Protocol::Queues => "queues",
         }
     }
 
@@ -77,7 +81,8 @@ impl Protocol {
     /// Returns true if the world runs a service on top of a protocol. Such a world cannot be run
     /// interactively, and is not a part of the lab in the browser.
     pub fn is_service(self) -> bool {
-        self.has_files() || matches!(self, Protocol::Caches | Protocol::Mirror | Protocol::Shards)
+        self.has_files()
+            || matches!(self, Protocol::Caches | Protocol::Mirror | Protocol::Shards | Protocol::Queues)
     }
 
     /// Returns true if the size of write quorums can be configured.

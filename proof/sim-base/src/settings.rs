@@ -18,4 +18,5 @@ pub mod knobs;
 mod mirror;
 pub mod options;
 pub mod plan;
+mod queues;
 pub mod swarm;

@@ -1,57 +1,16 @@
 //! The state machine of a replica: the product's journal, which here also keeps the members table.
 
-use bytes::Bytes;
-use quorate_cache::{Cache, Clock, Content, Entry, Event, Input, Journal, JournalState, Limits, Output};
-use quorate_group::{Context, Kind, Replicated, machine};
-use quorate_keyspace::{Executor, Proposal};
+use quorate_cache::{Cache, Clock, Content, Entry, Input, Journal, JournalState, Limits, Output};
+use quorate_group::{Replicated, machine};
 use quorate_kv::{MemoryStorage, State};
 use quorate_protocol::ReadId;
-use quorate_protocol::codec::Malformed;
+use quorate_sim_nodes::node::first_group::{FirstGroup, marked};
 use quorate_sim_nodes::node::process::Mail;
 use quorate_sim_nodes::node::service::{Cx, Outputs, Running, Service, Work, pass_on};
 
 use crate::rules::Planted;
 
-/// The prefix that distinguishes journal entries from the operator's commands.
-const MARK: &[u8] = b"\xffcache";
-
-type PlantedJournal = Journal<MemoryStorage, Planted>;
-
-enum Command {
-    Journal((Entry, Bytes)),
-    Operator(Box<Proposal>),
-}
-
-#[derive(Default)]
-struct FirstGroup(PlantedJournal);
-
-impl Kind for FirstGroup {
-    type State = JournalState<MemoryStorage>;
-    type Command = Command;
-    type Input = ();
-    type Output = Event;
-
-    fn decode(entry: Bytes, max_level: u32) -> Result<Command, Malformed> {
-        Ok(match entry.starts_with(MARK) {
-            true => Command::Journal(PlantedJournal::decode(entry.slice(MARK.len()..), max_level)?),
-            false => Command::Operator(Executor::<MemoryStorage>::decode(entry, max_level)?.into()),
-        })
-    }
-
-    fn apply(&mut self, state: &mut Self::State, index: u64, command: Command, context: &mut Context<Event>) {
-        match command {
-            Command::Journal(entry) => self.0.apply(state, index, entry, context),
-            Command::Operator(proposal) => {
-                let Proposal::Request(request, _) = *proposal else { unreachable!("there is only one site") };
-                state.store_mut().execute_by(&request.principal, index, &request.command);
-            }
-        }
-    }
-
-    fn on_role(&mut self, state: &Self::State, context: &mut Context<Event>) {
-        self.0.on_role(state, context);
-    }
-}
+type Kind = FirstGroup<Journal<MemoryStorage, Planted>>;
 
 /// What a journal has to tell the world.
 pub enum Notice {
@@ -65,7 +24,7 @@ pub enum Notice {
 }
 
 pub struct JournalService {
-    running: Running<FirstGroup>,
+    running: Running<Kind>,
     pub notices: Vec<Notice>,
 }
 
@@ -95,7 +54,6 @@ impl JournalService {
 
     /// Carries out an output of the replica's cache.
     pub fn serve(&mut self, output: Output, cx: &mut Cx<'_>) {
-        let marked = |entry: Bytes| Bytes::from([MARK, &entry].concat());
         match output {
             Output::Propose(entries) => cx.post(Mail::Propose(entries.into_iter().map(marked).collect())),
             Output::ProposeAsLeader { round, entry } => {
@@ -118,7 +76,7 @@ impl JournalService {
         self.notices.push(Notice::Input(Input::Confirmed { id: id.0, is_confirmed }));
     }
 
-    fn apply(&mut self, entry: quorate_protocol::Entry, cx: &mut Cx<'_>) -> Outputs<FirstGroup> {
+    fn apply(&mut self, entry: quorate_protocol::Entry, cx: &mut Cx<'_>) -> Outputs<Kind> {
         let Some(entry) = self.running.decode(entry, cx) else { return Vec::new() };
         let is_first = cx.env.checks.applied(cx.id(), entry.id.index.0);
         let start = self.state().bounds().start;

@@ -3,5 +3,5 @@
 use quorate_sim_base::base::env::Env;
 
 pub fn count(name: &'static str, env: &mut Env) {
-    *env.stats.files.entry(name).or_default() += 1;
+    env.stats.count_named(name, 1);
 }

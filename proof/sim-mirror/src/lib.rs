@@ -37,5 +37,5 @@ pub use world::run;
 const SECOND_US: u64 = 1_000_000;
 
 fn count(name: &'static str, env: &mut quorate_sim_base::base::env::Env) {
-    *env.stats.files.entry(name).or_default() += 1;
+    env.stats.count_named(name, 1);
 }

@@ -35,6 +35,7 @@ pub fn reader(protocol: Protocol) -> Reader {
         | Protocol::Files
         | Protocol::Topics
         | Protocol::Caches
+        | Protocol::Queues
         | Protocol::Shards
         | Protocol::Mirror => |bytes| of_packet(|_| None, bytes),
     }

@@ -15,6 +15,7 @@
 //! | the process, and what its replicas share | `host`, `process` |
 //! | a replica: the product's orderer, and its settings | `replica`, `config` |
 //! | a replica's state machine and its clients | `service`; for a keyspace `keyspace` and `watches`, for a site of atomic commit `ledger`, for a bucket `bucket`, for a shard `shard` |
+//! | a service's kind as the first group | `first_group` |
 //! | several keyspaces: starting and removing replicas, transactions across them | `directory`, `transactions` |
 //! | the log: recovery, disk faults, fuzzing on copies | `durable`, `journal`, `disk_faults`, `log_fuzz` |
 //! | calls between the object stores of nodes | `call` |
@@ -27,6 +28,7 @@ mod detection;
 pub mod directory;
 pub mod disk_faults;
 mod durable;
+pub mod first_group;
 pub mod host;
 pub mod ids;
 mod images;

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | `quorate-sim` | one run, many runs, shrinking a failed run; interactive worlds for the lab |
 //! | `quorate-sim-mirror` | mirrors on a ring, with their origin and their clients |
+//! | `quorate-sim-queues` | a virtual host on a cluster of replicas |
 //! | `quorate-sim-caches` | a cache on a cluster of replicas |
 //! | `quorate-sim-files` | the object store on a cluster of replicas |
 //! | `quorate-sim-nodes` | nodes with replicas, and Chord nodes, with their operators, clients and worlds |

@@ -34,7 +34,12 @@ pub fn run(options: &Options, sink: Option<Sink<'_>>) -> Report {
         Protocol::Shards => quorate_sim_caches::run_shards(options, sink),
         #[cfg(target_arch = "wasm32")]
         Protocol::Mirror | Protocol::Shards => unreachable!("the lab in the browser has no services"),
-        Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files | Protocol::Topics | Protocol::Caches => {
+        Protocol::TwoPhase
+        | Protocol::ThreePhase
+        | Protocol::Files
+        | Protocol::Topics
+        | Protocol::Caches
+        | Protocol::Queues => {
             unreachable!("their groups use consensus")
         }
     })
@@ -50,6 +55,10 @@ fn run_replicas(options: &Options, sink: Option<Sink<'_>>) -> Report {
         #[cfg(not(target_arch = "wasm32"))]
         None if options.protocol == Protocol::Caches => {
             simulate(quorate_sim_caches::CachesWorld::new(options, trace), options, sink)
+        }
+        #[cfg(not(target_arch = "wasm32"))]
+        None if options.protocol == Protocol::Queues => {
+            simulate(quorate_sim_queues::QueuesWorld::new(options, trace), options, sink)
         }
         Some(_) => simulate(CommitWorld::new(options, trace), options, sink),
         None if options.swarm().placement > 0 => simulate(PlacementWorld::new(options, trace), options, sink),

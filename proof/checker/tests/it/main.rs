@@ -9,6 +9,7 @@ mod isolation_twin;
 mod linearizable;
 mod objects;
 mod oracles;
+mod queues;
 mod replicas;
 mod topics;
 mod twin;

@@ -23,14 +23,14 @@ pub(crate) struct SimArgs {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// The protocol to simulate: raft, paxos, zab, two-phase, three-phase, chord, files (the object store),
-    /// topics (beside the object store), caches, mirror, or shards (of a cache).
+    /// topics (beside the object store), caches, mirror, shards (of a cache), or queues.
     /// "consensus" runs raft, paxos and zab in turn;
     /// "all" runs every protocol [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(super) protocol: Option<String>,
     /// The consensus protocol (raft, paxos or zab) that replicates each site (transaction participant or
-    /// coordinator) with --protocol two-phase or three-phase, or each group with --protocol files, topics
-    /// or caches. With "none", each site is a single process [default: drawn from the seed]
+    /// coordinator) with --protocol two-phase or three-phase, or each group with --protocol files, topics,
+    /// caches or queues. With "none", each site is a single process [default: drawn from the seed]
     #[arg(long, value_name = "NAME")]
     pub(super) groups: Option<String>,
     /// The number of nodes; with two-phase and three-phase, the number of sites (see --groups) [default:

@@ -14,6 +14,7 @@ pub const FILES: &[Protocol] = &[Protocol::Files];
 pub const TOPICS: &[Protocol] = &[Protocol::Topics];
 pub const CACHES: &[Protocol] = &[Protocol::Caches];
 pub const SHARDS: &[Protocol] = &[Protocol::Shards];
+pub const QUEUES: &[Protocol] = &[Protocol::Queues];
 pub const MIRROR: &[Protocol] = &[Protocol::Mirror];
 /// The protocols that store promises separately from accepted entries.
 pub const PROMISING: &[Protocol] = &[Protocol::Paxos, Protocol::Zab];

@@ -1,10 +1,11 @@
-//! The table of all planted bugs.
+//! The table of planted bugs. [`service_table`](super::service_table) continues it.
 
 use super::definition::bugs;
 use super::scopes::*;
+use super::service_table::bugs_with_services;
 use crate::protocol::Protocol;
 
-bugs! {
+bugs_with_services! {
     /// A restarted node has forgotten its vote.
     ForgetVoteOnRestart: "forget-vote-on-restart", RAFT,
         "Raft fig. 2: votedFor is persistent state",
@@ -449,46 +450,4 @@ bugs! {
         "a compaction removes tombstones, but leaves the segments with their keys' earlier records";
     RevocationAssumed: "revocation-assumed", TOPICS, "the property SingleOwner",
         "a coordinator passes a partition on before its owner has acknowledged the revocation";
-    ReplyBeforeCommit: "reply-before-commit", CACHES, "the property Durable",
-        "a write is answered before its entry is committed";
-    UncommittedKeyRead: "uncommitted-key-read", CACHES, "the property ReadKept",
-        "a read does not wait for the entries that have changed its keys";
-    EpochUnchecked: "epoch-unchecked", CACHES, "the property AtMostOnce",
-        "the journal takes an entry of an epoch that has ended";
-    LeaseFromAnswer: "lease-from-answer", CACHES, "the property DeposedSilent",
-        "a leader's lease counts from the confirmation, not from the request for it";
-    BeginWithoutWait: "begin-without-wait", CACHES, "the property DeposedSilent",
-        "a new leader does not wait for its predecessor's lease to end";
-    BeforeImageDropped: "before-image-dropped", CACHES, "the property TablesEqual",
-        "a leader that steps down keeps its uncommitted mutations";
-    RenameNotCopied: "rename-not-copied", CACHES, "the property TablesEqual",
-        "a rewrite misses a key that is renamed during its scan";
-    RenameNotExported: "rename-not-exported", SHARDS, "the property Durable",
-        "a migration misses a key that is renamed to one that it has copied";
-    EditBeforeCopy: "edit-before-copy", SHARDS, "the property Durable",
-        "an edit of a large value overtakes the rest of its copy";
-    AbortUnfenced: "abort-unfenced", SHARDS, "the property SingleOwner",
-        "a migration is aborted while its last piece can still reach the target";
-    RouteUnconfirmed: "route-unconfirmed", SHARDS, "the property Durable",
-        "slots are routed to a target that has not confirmed their last piece";
-    ClaimsIgnored: "claims-ignored", SHARDS, "the property Liveness",
-        "a directory that a recovery has set back does not follow the shards";
-    ClaimNeverExpires: "claim-never-expires", MIRROR, "the property ReadAdvances",
-        "the readers of a piece wait for a node that has died with its claim";
-    ClaimForEveryWaiter: "claim-for-every-waiter", MIRROR, "the property FetchedOnce",
-        "every node that waits for a piece fetches it from the origin";
-    FetchWithoutIfMatch: "fetch-without-if-match", MIRROR, "the property OneVersion",
-        "a piece of a newer version is cached as one of the older version";
-    PieceUnchecked: "piece-unchecked", MIRROR, "the property OneVersion",
-        "a piece is sent to a client although its checksum is wrong";
-    LastPieceBeforeDigest: "last-piece-before-digest", MIRROR, "the property DigestHolds",
-        "a client has the whole file before its digest is checked";
-    CachedWithoutProbe: "cached-without-probe", MIRROR, "the property OriginDecides",
-        "a cached file is served without asking the origin";
-    PieceInUseEvicted: "piece-in-use-evicted", MIRROR, "the property PieceKept",
-        "eviction deletes a piece that a client is about to get";
-    RingsNeverMeet: "rings-never-meet", MIRROR, "the property OneRing",
-        "the rings that a partition has left stay apart";
-    OlderRecordWins: "older-record-wins", MIRROR, "the property NewestWins",
-        "the record that arrives last replaces a newer one";
 }

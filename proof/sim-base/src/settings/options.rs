@@ -57,6 +57,7 @@ impl Options {
         }
         let draw = match self.protocol {
             Protocol::Caches => Swarm::with_cache,
+            Protocol::Queues => Swarm::with_queues,
             Protocol::Mirror => Swarm::with_mirrors,
             _ => Swarm::draw,
         };
@@ -101,7 +102,7 @@ impl Options {
     /// Returns the consensus protocol that replicates each group.
     pub fn consensus(&self) -> Protocol {
         match self.protocol {
-            Protocol::Files | Protocol::Topics | Protocol::Caches => {
+            Protocol::Files | Protocol::Topics | Protocol::Caches | Protocol::Queues => {
                 let drawn = || one_of(&mut Random::new(!self.seed), &Protocol::CONSENSUS);
                 self.sites.map_or_else(drawn, Sites::consensus)
             }

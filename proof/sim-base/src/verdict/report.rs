@@ -74,6 +74,10 @@ impl Stats {
     pub fn count(&mut self, fault: Fault) {
         self.faults[fault as usize] += 1;
     }
+
+    pub fn count_named(&mut self, name: &'static str, more: u64) {
+        *self.files.entry(name).or_default() += more;
+    }
 }
 
 impl AddAssign<&Stats> for Stats {
@@ -96,7 +100,7 @@ impl AddAssign<&Stats> for Stats {
         self.denied += other.denied;
         self.over_quota += other.over_quota;
         self.doubts += &other.doubts;
-        other.files.iter().for_each(|(name, more)| *self.files.entry(name).or_default() += more);
+        other.files.iter().for_each(|(name, more)| self.count_named(name, *more));
         self.faults.iter_mut().zip(other.faults).for_each(|(sum, more)| *sum += more);
     }
 }

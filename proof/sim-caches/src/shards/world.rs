@@ -192,7 +192,7 @@ impl World {
     }
 
     pub fn count(&mut self, name: &'static str) {
-        *self.stats.files.entry(name).or_default() += 1;
+        self.stats.count_named(name, 1);
     }
 
     pub fn log(&mut self, text: fmt::Arguments<'_>) {

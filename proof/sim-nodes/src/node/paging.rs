@@ -45,7 +45,7 @@ pub fn catch_up(
     if !cx.env.swarm.has_paging() || !own.can_catch_up(base, Position::of(&increment.meta())) {
         return None;
     }
-    *cx.env.stats.files.entry("incremental snapshots").or_default() += 1;
+    cx.env.stats.count_named("incremental snapshots", 1);
     let mut state = own.clone();
     let mut records = Vec::new();
     increment.scan(Revision::default(), &mut |revision, record| {

@@ -11,6 +11,7 @@ mod operations;
 mod placement;
 mod planted;
 mod planted_commit;
+mod queues;
 mod recorded;
 mod seeds;
 mod shards;

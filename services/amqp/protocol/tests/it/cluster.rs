@@ -76,10 +76,6 @@ impl Member {
         Member { state, machine, multiplexer, is_down: false }
     }
 
-    pub fn applied(&self) -> usize {
-        self.state.store().meta().applied_index as usize
-    }
-
     pub fn checkpoint(&self) -> MemoryStorage {
         let storage = self.state.store().storage().clone();
         assert!(restore(&storage) == self.state, "a restart would change the state");

@@ -1,4 +1,5 @@
-//! Connections and a virtual host together, driven by the bytes of clients.
+//! Connections and a virtual host together, driven by the bytes of clients. `proof/sim-queues` runs them
+//! under faults.
 
 mod ages;
 mod backpressure;
@@ -19,5 +20,4 @@ mod overload;
 mod queues;
 mod quota;
 mod rights;
-mod simulation;
 mod transactions;
