@@ -352,7 +352,7 @@ test("the first page names a blocked virtual host in both languages", async () =
   await click("中文");
   await see("因接近容量上限而拒绝请求：虚拟主机 shop。");
   await card("虚拟主机").getByRole("link", { name: "shop" }).click();
-  assert.deepEqual(await cells("队列", "jobs"), ["jobs", "1,200", "7", "2", "持久, 自动删除", "删除"]);
+  assert.deepEqual(await cells("队列", "jobs"), ["jobs", "1,200", "7", "2", "5分钟", "持久, 自动删除", "删除"]);
 });
 
 test("an application is granted a virtual host, whose bytes count as stored", async () => {
