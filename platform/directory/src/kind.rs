@@ -6,6 +6,10 @@
 
 use alloc::string::String;
 
+use quorate_protocol::layout;
+
+use crate::levels;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupKind {
     Keyspace,
@@ -22,6 +26,15 @@ pub enum GroupKind {
     /// A virtual host, which holds exchanges and queues, and is served in AMQP. Requires level 7.
     VirtualHost,
 }
+
+layout!(enum GroupKind "group: unknown kind" {
+    0 => Keyspace,
+    1 => Bucket,
+    2 => Volume,
+    3 => Shard,
+    4 => Cache,
+    5 => VirtualHost,
+});
 
 impl GroupKind {
     pub const ALL: [GroupKind; 6] = [
@@ -53,6 +66,16 @@ impl GroupKind {
             GroupKind::Shard => "shard",
             GroupKind::Cache => "cache",
             GroupKind::VirtualHost => "vhost",
+        }
+    }
+
+    /// Returns the lowest cluster level at which members know the kind.
+    pub fn level(self) -> u32 {
+        match self {
+            GroupKind::Keyspace => 3,
+            GroupKind::Bucket | GroupKind::Volume => 5,
+            GroupKind::Shard | GroupKind::Cache => 6,
+            GroupKind::VirtualHost => levels::VIRTUAL_HOSTS,
         }
     }
 
@@ -114,6 +137,20 @@ impl GroupKind {
         match self {
             GroupKind::Shard | GroupKind::Cache | GroupKind::VirtualHost => true,
             GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Volume => false,
+        }
+    }
+
+    /// Returns true if each member gets exactly its fair share of the entries of this kind. They are few, have
+    /// about the same size, and determine how full or busy a member is.
+    pub fn is_spread_equally(self) -> bool {
+        matches!(self, GroupKind::Volume | GroupKind::Shard)
+    }
+
+    /// Returns true if a member that is low on space withdraws its replicas of this kind.
+    pub fn withdraws_when_low_on_space(self) -> bool {
+        match self {
+            GroupKind::Volume | GroupKind::Shard | GroupKind::Cache | GroupKind::VirtualHost => true,
+            GroupKind::Keyspace | GroupKind::Bucket => false,
         }
     }
 

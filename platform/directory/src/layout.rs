@@ -6,8 +6,8 @@ use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
 use crate::{
-    Administration, CacheSettings, Caches, Deletion, DirectoryChange, DirectoryEntry, GroupKind,
-    GroupSettings, Move, NodeSettings, Placement, Rebuild, Recovery, TrashChange, Trashed,
+    Administration, CacheSettings, Caches, Deletion, DirectoryChange, DirectoryEntry, GroupSettings, Move,
+    NodeSettings, Placement, Rebuild, Recovery, TrashChange, Trashed,
 };
 
 layout!(struct DirectoryEntry {
@@ -60,14 +60,6 @@ layout!(enum TrashChange "trash: unknown change" {
     2 => Delete { id, deletion },
     3 => Restore { id, port in wide_port, replaced },
     4 => Expire { id, deleted_ms },
-});
-layout!(enum GroupKind "group: unknown kind" {
-    0 => Keyspace,
-    1 => Bucket,
-    2 => Volume,
-    3 => Shard,
-    4 => Cache,
-    5 => VirtualHost,
 });
 
 /// A codec that writes nothing and decodes the default. It is for a field that was added at a later cluster

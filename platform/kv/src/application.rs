@@ -45,6 +45,10 @@ pub enum Resource {
     VirtualHost,
 }
 
+quorate_protocol::layout!(enum Resource "grant: unknown kind of resource" {
+    1 => Keyspace, 2 => Bucket, 3 => Topic, 4 => Group, 5 => Transaction, 6 => Cache, 7 => VirtualHost,
+});
+
 impl Resource {
     pub const ALL: [Resource; 7] = [
         Resource::Keyspace,

@@ -16,7 +16,7 @@ use crate::event_log::ClusterEvent;
 use crate::load::Load;
 use crate::maintenance::AlarmChange;
 use crate::record::LeaseId;
-use quorate_directory::{DirectoryChange, GroupKind};
+use quorate_directory::DirectoryChange;
 
 /// A range of keys, in etcd's convention: with an empty `end` the single key, with `end == [0]` every key
 /// from `key` on, otherwise the half-open interval `key..end` in unsigned byte order.
@@ -274,25 +274,13 @@ impl Command {
             Command::Member(MemberChange::Voters { .. } | MemberChange::Policy(_)) => {
                 crate::levels::OBSERVERS
             }
-            Command::Keyspace(
-                DirectoryChange::CreateAll { kind: GroupKind::VirtualHost, .. }
-                | DirectoryChange::CreateGroup { kind: GroupKind::VirtualHost, .. }
-                | DirectoryChange::SetGroup { .. },
-            ) => crate::levels::VIRTUAL_HOSTS,
-            Command::Keyspace(DirectoryChange::CreateAll {
-                kind: GroupKind::Shard | GroupKind::Cache,
-                ..
-            }) => 6,
-            Command::Keyspace(
-                DirectoryChange::SettleMoves(_)
-                | DirectoryChange::CreateAll { .. }
-                | DirectoryChange::Remove { .. },
-            ) => 5,
+            Command::Keyspace(DirectoryChange::CreateAll { kind, .. }) => kind.level().max(5),
+            Command::Keyspace(DirectoryChange::CreateGroup { kind, .. }) => kind.level().max(6),
+            Command::Keyspace(DirectoryChange::SettleMoves(_) | DirectoryChange::Remove { .. }) => 5,
             Command::Keyspace(
                 DirectoryChange::IdentifyStore { .. }
                 | DirectoryChange::DefaultReplicas(_)
                 | DirectoryChange::CloseKeyspaces(_)
-                | DirectoryChange::CreateGroup { .. }
                 | DirectoryChange::SetReplicas { .. }
                 | DirectoryChange::CreateCache { .. }
                 | DirectoryChange::SetCache { .. }
@@ -309,6 +297,7 @@ impl Command {
                 | DirectoryChange::Trash(_)
                 | DirectoryChange::Erasure(_)
                 | DirectoryChange::Initialized
+                | DirectoryChange::SetGroup { .. }
                 | DirectoryChange::BackedUp { .. },
             )
             | Command::Member(MemberChange::Join { .. })

@@ -57,15 +57,8 @@ fn factor() -> Factor {
     Factor::percent(MAX_LOAD_PERCENT)
 }
 
-/// Each member gets exactly its fair share of the volumes and of the shards, because they are few, have about
-/// the same size, and determine how full or busy a member is.
 fn evenness(kind: GroupKind) -> Evenness {
-    match kind {
-        GroupKind::Volume | GroupKind::Shard => Evenness::Equal,
-        GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Cache | GroupKind::VirtualHost => {
-            Evenness::Bounded(factor())
-        }
-    }
+    if kind.is_spread_equally() { Evenness::Equal } else { Evenness::Bounded(factor()) }
 }
 
 /// Converts the directory entries of one kind, except its system groups, into input for the ring.

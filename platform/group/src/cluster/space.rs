@@ -186,7 +186,7 @@ impl Space {
         match kind {
             GroupKind::Shard => self.subtract_arrivals(GroupKind::Volume, directory, &mut left, is_shared),
             GroupKind::Volume => self.subtract_arrivals(GroupKind::Shard, directory, &mut left, is_shared),
-            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Cache | GroupKind::VirtualHost => {}
+            _ => {}
         }
         left
     }

@@ -5,9 +5,6 @@ use quorate_protocol::layout;
 
 use super::*;
 
-layout!(enum Resource "grant: unknown kind of resource" {
-    1 => Keyspace, 2 => Bucket, 3 => Topic, 4 => Group, 5 => Transaction, 6 => Cache, 7 => VirtualHost,
-});
 layout!(enum Privilege "grant: unknown privilege" { 1 => Read, 2 => Write, 3 => Admin });
 layout!(struct Grant { resource, pattern, privilege });
 layout!(struct Credential { login, secret });

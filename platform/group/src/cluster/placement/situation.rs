@@ -67,13 +67,9 @@ impl Situation<'_> {
     /// Returns true if a member would withdraw a new replica, too. A measurement need not show that: topics
     /// need more than the reserve, and the log may have a disk of its own.
     pub fn would_withdraw(&self, kind: GroupKind, member: u64) -> bool {
-        match kind {
-            GroupKind::Shard | GroupKind::Cache | GroupKind::VirtualHost => {
-                self.withdrawals.from_groups.contains(&member)
-            }
-            GroupKind::Volume => self.withdrawals.from_volumes.contains(&member),
-            GroupKind::Keyspace | GroupKind::Bucket => false,
-        }
+        let Withdrawals { from_groups, from_volumes, .. } = &self.withdrawals;
+        let withdrawing = if kind.has_consensus() { from_groups } else { from_volumes };
+        kind.withdraws_when_low_on_space() && withdrawing.contains(&member)
     }
 
     /// Returns true if the entry's replica has recently not fit on `member`.
