@@ -45,6 +45,7 @@ use quorate_directory::{Directory, DirectoryChange, levels};
 
 mod access;
 mod applications;
+mod batch;
 mod catch_up;
 mod check;
 mod compact;

@@ -15,8 +15,10 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem;
 
+use bytes::Bytes;
+
 use crate::index::Found;
-use crate::record::{LeaseId, Record, Revision};
+use crate::record::{KeyValue, LeaseId, Record, Revision};
 use crate::tree::{Weigh, Weight};
 
 /// The argument of [`Versions::at`] that stands for the newest revision.
@@ -84,6 +86,17 @@ impl Head {
     pub fn of(revision: Revision, record: &Record) -> Option<Head> {
         let Record::Put(kv) = record else { return None };
         Some(Head { revision, create: kv.create_revision, version: kv.version, lease: kv.lease })
+    }
+
+    /// Returns the head of a key that is put at `revision`.
+    pub fn after(before: Option<Head>, revision: Revision, lease: LeaseId) -> Head {
+        let (create, version) = before.map_or((revision.main, 1), |head| (head.create, head.version + 1));
+        Head { revision, create, version, lease }
+    }
+
+    pub fn with(self, key: Bytes, value: Bytes) -> KeyValue {
+        let Head { revision, create, version, lease } = self;
+        KeyValue { key, create_revision: create, mod_revision: revision.main, version, value, lease }
     }
 }
 

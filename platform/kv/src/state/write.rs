@@ -69,9 +69,8 @@ impl<S: Storage> State<S> {
     pub(super) fn put(&mut self, put: &Put, change: &mut Change) -> Option<KeyValue> {
         let revision = change.next();
         let next = |before: Option<Head>| {
-            let (create, version) = before.map_or((revision.main, 1), |head| (head.create, head.version + 1));
             let lease = if put.ignore_lease { before.map_or(0, |head| head.lease) } else { put.lease };
-            Head { revision, create, version, lease }
+            Head::after(before, revision, lease)
         };
         let before = self.index.append(&mut self.storage, &put.key, revision, |before| Some(next(before)));
         let after = next(before);
@@ -84,15 +83,7 @@ impl<S: Storage> State<S> {
             _ => put.value.clone(),
         };
         self.move_lease(&put.key, before.map_or(0, |head| head.lease), after.lease);
-        let kv = KeyValue {
-            key: put.key.clone(),
-            create_revision: after.create,
-            mod_revision: revision.main,
-            version: after.version,
-            value,
-            lease: after.lease,
-        };
-        self.log(change, Record::Put(kv));
+        self.log(change, Record::Put(after.with(put.key.clone(), value)));
         previous.filter(|_| put.prev_kv)
     }
 
@@ -116,11 +107,15 @@ impl<S: Storage> State<S> {
 
     /// Deletes a live key.
     pub(super) fn delete(&mut self, key: Bytes, change: &mut Change) {
-        let revision = change.next();
+        let tombstone = self.index_deletion(key, change.next());
+        self.log(change, tombstone);
+    }
+
+    /// Removes a live key from the index and from its lease. Returns the record that must be stored.
+    pub(super) fn index_deletion(&mut self, key: Bytes, revision: Revision) -> Record {
         let before = self.index.append(&mut self.storage, &key, revision, |_| None);
-        let lease = before.map_or(0, |head| head.lease);
-        self.move_lease(&key, lease, 0);
-        self.log(change, Record::Tombstone { key });
+        self.move_lease(&key, before.map_or(0, |head| head.lease), 0);
+        Record::Tombstone { key }
     }
 
     /// Writes a key's record to the storage, and adds the event for watchers to `change`.

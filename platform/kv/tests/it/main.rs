@@ -2,6 +2,7 @@
 
 mod applications;
 mod auth;
+mod batch;
 mod catch_up;
 mod client;
 mod common;

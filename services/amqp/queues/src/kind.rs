@@ -120,7 +120,7 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
                 .outputs
                 .extend((member == self.member.0).then_some(Output::Imported { request, outcome }));
         } else {
-            state.apply(index, entry, replies);
+            state.apply(entry, replies);
         }
         self.propose(state, false, context);
     }

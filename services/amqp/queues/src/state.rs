@@ -35,13 +35,12 @@ mod topology;
 pub mod transfer;
 mod turns;
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_feed::Feeds;
-use quorate_kv::{self as kv, DeleteRange, KeyRange, Op, Principal, Put, State, Storage, Txn};
+use quorate_kv::{State, Storage};
 use quorate_protocol::codec::Writer;
 use quorate_protocol::layout;
 
@@ -59,16 +58,13 @@ pub(crate) use execution::Replies;
 use letters::Letters;
 use lists::{Lists, Reference};
 use messages::Messages;
-use records::Writes;
+use records::{QueueId, Tally};
 use timers::Timers;
 pub use topology::Defaults;
 use topology::Topology;
 use transfer::Import;
 
-/// A virtual host needs no history. Its store is compacted when it has this many revisions, or when about
-/// `COMPACTION_BYTES` are obsolete. A message that is compacted before the next checkpoint never reaches the
-/// state's file.
-const COMPACTION_REVISIONS: i64 = 1_000;
+/// The store is compacted when about this much is obsolete.
 const COMPACTION_BYTES: u64 = 4 << 20;
 
 #[derive(Debug)]
@@ -85,6 +81,8 @@ struct Content {
     topology: Topology,
     clients: Clients,
     lists: Lists,
+    /// The number of deliveries in the lists of all channels, by queue.
+    unacknowledged: Tally<QueueId>,
     messages: Messages,
     backlog: Backlog,
     import: Option<Import>,
@@ -115,7 +113,7 @@ impl Content {
 struct Counters {
     /// The last number that was used as an id of anything, or as a consumer's turn.
     last_id: u64,
-    /// What has been rewritten or freed since the last compaction.
+    /// What has been rewritten or freed since it last caused a compaction.
     obsolete_bytes: u64,
     /// The time of the last [`Entry::Expire`]. It can decrease, so the next entry corrects a wrong clock.
     now_ms: u64,
@@ -236,7 +234,7 @@ impl<S: Storage> VirtualHost<S> {
             || topology.abandoned.count() != 0
     }
 
-    pub(crate) fn apply(&mut self, index: u64, entry: Entry, replies: Replies) {
+    pub(crate) fn apply(&mut self, entry: Entry, replies: Replies) {
         if self.is_restoring() {
             return;
         }
@@ -265,30 +263,12 @@ impl<S: Storage> VirtualHost<S> {
         let rewritten: usize = writes.iter().filter_map(|(_, value)| value.as_ref()).map(Bytes::len).sum();
         counters.obsolete_bytes += rewritten as u64 + messages.flush(&mut writes);
         ages.flush(messages, &mut writes);
-        let must_compact = counters.obsolete_bytes >= COMPACTION_BYTES
-            || self.store.revision() - self.store.compact_revision() >= COMPACTION_REVISIONS;
+        let must_compact = counters.obsolete_bytes >= COMPACTION_BYTES;
         if must_compact {
             counters.obsolete_bytes = 0;
         }
         writes.push((Vec::from([keys::COUNTERS]), Some(Writer::whole(counters))));
-        self.commit(index, writes, must_compact);
-    }
-
-    fn commit(&mut self, index: u64, writes: Writes, must_compact: bool) {
-        let operation = |(key, value): (Vec<u8>, Option<Bytes>)| match value {
-            Some(value) => Op::Put(Put { key: key.into(), value, ..Put::default() }),
-            None => Op::DeleteRange(DeleteRange { range: KeyRange::single(key), prev_kv: false }),
-        };
-        let txn = Txn { success: writes.into_iter().map(operation).collect(), ..Txn::default() };
-        let applied = self.store.execute_by(&Principal::Node, index, &kv::Command::Txn(Box::new(txn)));
-        applied.outcome.expect("plain puts and deletions cannot fail");
-        if must_compact {
-            self.store.execute_by(
-                &Principal::Node,
-                index,
-                &kv::Command::Compact { revision: applied.revision },
-            );
-        }
+        self.store.write_batch(writes, must_compact);
     }
 }
 

@@ -1,6 +1,5 @@
 //! What operators see of a virtual host. Looking at a message does not deliver it.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use quorate_amqp_wire::{ShortString, Table};
@@ -59,15 +58,8 @@ impl<S: Storage> VirtualHost<S> {
         }
     }
 
-    /// Returns the queues from this name on, in order, without those of direct replies. The call
-    /// visits all unacknowledged deliveries.
+    /// Returns the queues from this name on, in order, without those of direct replies.
     pub fn queues(&self, from: &str, now_ms: u64) -> impl Iterator<Item = QueueSummary> {
-        let mut unacknowledged = BTreeMap::<QueueId, u64>::new();
-        for channel in self.content.clients.channels.values() {
-            for reference in self.content.lists.iter(channel.unacknowledged) {
-                *unacknowledged.entry(reference.queue).or_default() += 1;
-            }
-        }
         let is_visible = |id: &QueueId| !self.content.topology.queues[*id].name.starts_with(REPLY_TO);
         self.content.topology.queues_from(from).filter(is_visible).map(move |id| {
             let queue = &self.content.topology.queues[id];
@@ -77,7 +69,7 @@ impl<S: Storage> VirtualHost<S> {
             QueueSummary {
                 name: queue.name.clone(),
                 ready: self.content.lists.count(queue.ready) as u64,
-                unacknowledged: unacknowledged.get(&id).copied().unwrap_or(0)
+                unacknowledged: self.content.unacknowledged.get(id)
                     + self.content.letters.postponed_count(queue.ready),
                 consumers: self.content.clients.consumers_by_queue().count(id) as u64,
                 oldest_age_ms: oldest.map_or(0, |message| self.content.ages.age_ms(message, now_ms)),

@@ -155,3 +155,31 @@ impl<K: Ord, V: Copy + Ord> MultiMap<K, V> {
         self.0.get(&key).into_iter().flatten().copied().collect()
     }
 }
+
+/// A count for each key. Keys whose count is 0 take no memory.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Tally<K>(BTreeMap<K, u64>);
+
+impl<K> Default for Tally<K> {
+    fn default() -> Self {
+        Tally(BTreeMap::new())
+    }
+}
+
+impl<K: Ord> Tally<K> {
+    pub fn get(&self, key: K) -> u64 {
+        self.0.get(&key).copied().unwrap_or(0)
+    }
+
+    pub fn increment(&mut self, key: K) {
+        *self.0.entry(key).or_default() += 1;
+    }
+
+    pub fn decrement(&mut self, key: K) {
+        let count = self.0.get_mut(&key).expect("the key has been counted");
+        *count -= 1;
+        if *count == 0 {
+            self.0.remove(&key);
+        }
+    }
+}

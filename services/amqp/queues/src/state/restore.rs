@@ -133,7 +133,7 @@ impl Content {
     }
 
     fn load_record(&mut self, kind: u8, id: u64, value: Bytes) -> Result<(), Malformed> {
-        let Content { feeds, topology, clients, lists, backlog, .. } = self;
+        let Content { feeds, topology, clients, lists, unacknowledged, backlog, .. } = self;
         match kind {
             keys::FEED => feeds.load(Reader::whole(value)?),
             keys::LIST => lists.load(ListId(id), Reader::whole(value)?),
@@ -146,6 +146,7 @@ impl Content {
                 let channel: Channel = Reader::whole(value)?;
                 require(lists.is_owned(channel.unacknowledged))?;
                 require(clients.connections.get(channel.connection).is_some())?;
+                lists.iter(channel.unacknowledged).for_each(|it| unacknowledged.increment(it.queue));
                 clients.add_channel(ChannelId(id), channel);
             }
             keys::EXCHANGE => topology.add_exchange(ExchangeId(id), Reader::whole(value)?),

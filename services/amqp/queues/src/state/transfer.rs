@@ -79,12 +79,12 @@ impl<S: Storage> VirtualHost<S> {
                     return ImportOutcome::Damaged;
                 }
                 let latest = BTreeMap::from_iter(records.into_iter().map(|it| (it.key.to_vec(), it.value)));
-                self.commit(index, latest.into_iter().collect(), false);
-                self.set_import(index, Import { pages: number + 1, ..import });
+                self.store.write_batch(latest, false);
+                self.set_import(Import { pages: number + 1, ..import });
                 ImportOutcome::Accepted { attempt }
             }
             ImportStep::Finish { attempt, pages } => match at(attempt, pages) {
-                Some(import) => self.finish_import(index, import, replies),
+                Some(import) => self.finish_import(import, replies),
                 None => ImportOutcome::Superseded,
             },
         }
@@ -99,7 +99,7 @@ impl<S: Storage> VirtualHost<S> {
             return if is_restored { ImportOutcome::Finished } else { ImportOutcome::NotEmpty };
         }
         for feed in Vec::from_iter(feeds.open()) {
-            self.end_feed(index, feed, &mut replies);
+            self.end_feed(feed, &mut replies);
         }
         for (from, to) in [(keys::COUNTERS, keys::FEED), (keys::FEED + 1, keys::IMPORT)] {
             let range = KeyRange { key: Vec::from([from]).into(), end: Vec::from([to]).into() };
@@ -108,33 +108,30 @@ impl<S: Storage> VirtualHost<S> {
         }
         self.content = Content { feeds: core::mem::take(&mut self.content.feeds), ..Content::default() };
         let origin = Bytes::copy_from_slice(origin);
-        self.set_import(index, Import { origin, attempt: index, pages: 0, is_finished: false, last_id: 0 });
+        self.set_import(Import { origin, attempt: index, pages: 0, is_finished: false, last_id: 0 });
         ImportOutcome::Accepted { attempt: index }
     }
 
-    fn finish_import(&mut self, index: u64, import: Import, mut replies: Replies) -> ImportOutcome {
+    fn finish_import(&mut self, import: Import, mut replies: Replies) -> ImportOutcome {
         let Ok(content) = Content::load_all(&self.store) else { return ImportOutcome::Damaged };
         self.content = content;
         self.content.import = None;
         for member in self.content.clients.members() {
             // Opening a feed closes the connections that the member had before.
             let feed = self.content.feeds.next_id(member);
-            self.apply(index, Entry::Feed(quorate_feed::Entry::Open { feed, nonce: 0 }), replies.reborrow());
-            self.end_feed(index, feed, &mut replies);
+            self.apply(Entry::Feed(quorate_feed::Entry::Open { feed, nonce: 0 }), replies.reborrow());
+            self.end_feed(feed, &mut replies);
         }
-        self.set_import(
-            index,
-            Import { is_finished: true, last_id: self.content.counters.last_id, ..import },
-        );
+        self.set_import(Import { is_finished: true, last_id: self.content.counters.last_id, ..import });
         ImportOutcome::Finished
     }
 
-    fn end_feed(&mut self, index: u64, feed: FeedId, replies: &mut Replies) {
-        self.apply(index, Entry::Feed(quorate_feed::Entry::End { feed }), replies.reborrow());
+    fn end_feed(&mut self, feed: FeedId, replies: &mut Replies) {
+        self.apply(Entry::Feed(quorate_feed::Entry::End { feed }), replies.reborrow());
     }
 
-    fn set_import(&mut self, index: u64, import: Import) {
-        self.commit(index, Vec::from([(Vec::from([keys::IMPORT]), Some(Writer::whole(&import)))]), true);
+    fn set_import(&mut self, import: Import) {
+        self.store.write_batch([(Vec::from([keys::IMPORT]), Some(Writer::whole(&import)))], true);
         self.content.import = Some(import);
     }
 }

@@ -43,7 +43,7 @@ impl<S: Storage> ShardState<S> {
         if self.counters != counters {
             writes.put([keys::COUNTERS], &self.counters);
         }
-        self.commit(index, writes, self.tail_weight < tail_weight);
+        self.commit(writes, self.tail_weight < tail_weight);
         outcome
     }
 

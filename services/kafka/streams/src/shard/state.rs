@@ -3,7 +3,6 @@
 //! Every command writes its changes to the store. The other fields of [`ShardState`] are derived from the
 //! store's [keys](super::keys), so that appending and fetching need not decode any stored value.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -11,7 +10,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_group::Replicated;
-use quorate_kv::{self as kv, DeleteRange, KeyRange, Op, Principal, Put, State, Storage, Txn};
+use quorate_kv::{State, Storage};
 use quorate_protocol::codec::{Decode, Malformed, Reader};
 use quorate_protocol::layout;
 use quorate_volumes::{Blob, BlobId, ChangeLog};
@@ -32,10 +31,7 @@ use crate::transaction::Transaction;
 
 const KEY: Malformed = Malformed("shard: key");
 
-/// A shard needs no history, so the store is compacted whenever it has this many revisions.
-const COMPACTION_REVISIONS: i64 = 1_000;
-
-/// The store is also compacted after a command that writes more than this, not counting batches. Otherwise
+/// The store is compacted after a command that writes more than this, not counting batches. Otherwise
 /// small requests that rewrite one large value could fill the memory with its old revisions.
 const COMPACTION_BYTES: usize = 16 << 10;
 
@@ -150,24 +146,14 @@ impl<S: Storage> ShardState<S> {
 
     /// Applies the writes to the store as one revision. If `frees_batches`, the store is compacted at once:
     /// batches that are compacted before the next checkpoint never reach the state's file.
-    pub(super) fn commit(&mut self, index: u64, writes: Writes, frees_batches: bool) {
+    pub(super) fn commit(&mut self, writes: Writes, frees_batches: bool) {
         for (key, new) in writes.0.iter().filter(|(key, _)| key[0] == keys::OFFSET) {
             let weight = |value: &Option<Bytes>| value.as_ref().map_or(0, |it| offset_weight(key, it));
             self.count_offset(key, weight(&self.value(key)), weight(new));
         }
-        let write = |(key, value): (Vec<u8>, Option<Bytes>)| match value {
-            Some(value) => Op::Put(Put { key: key.into(), value, ..Put::default() }),
-            None => Op::DeleteRange(DeleteRange { range: KeyRange::single(key), prev_kv: false }),
-        };
         let rewritten = writes.0.iter().filter(|(key, _)| key[0] != keys::BATCH).flat_map(|(_, value)| value);
         let is_large = rewritten.map(Bytes::len).sum::<usize>() > COMPACTION_BYTES;
-        let txn = Txn { success: writes.0.into_iter().map(write).collect(), ..Txn::default() };
-        self.store.execute_by(&Principal::Node, index, &kv::Command::Txn(Box::new(txn)));
-        let revision = self.store.revision();
-        if frees_batches || is_large || revision - self.store.compact_revision() >= COMPACTION_REVISIONS {
-            // This fails only if there is nothing to compact.
-            self.store.execute_by(&Principal::Node, index, &kv::Command::Compact { revision });
-        }
+        self.store.write_batch(writes.0, frees_batches || is_large);
     }
 
     fn count_offset(&mut self, key: &[u8], old_weight: u64, new_weight: u64) {

@@ -136,6 +136,7 @@ impl Execution<'_> {
             content.release(&reference);
         } else {
             content.lists.insert(unacknowledged, tag, reference);
+            content.unacknowledged.increment(reference.queue);
         }
         if let Some(timeout_ms) = timeout_ms {
             self.set_timer(Purpose::Delivery(id, tag), Deadline::After(timeout_ms));

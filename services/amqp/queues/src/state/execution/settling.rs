@@ -48,6 +48,7 @@ impl Execution<'_> {
         let list = self.content.clients.channels[id].unacknowledged;
         while let Some((tag, reference)) = self.content.lists.take(list, tags.clone()) {
             self.work += 1;
+            self.content.unacknowledged.decrement(reference.queue);
             self.content.timers.cancel(Purpose::Delivery(id, tag));
             if let Some(consumer) = reference.consumer {
                 self.content.clients.channels[id].prefetched -= 1;
