@@ -8,6 +8,7 @@
 //! | RepeatMarked | every delivery of a message but the first is marked as redelivered |
 //! | OneHolder | a message is delivered again only if its holder has requeued it, or has lost its connection |
 //! | Prefetch | a worker holds no more than its prefetch |
+//! | DelayKept | a delayed message is not delivered before its delay has passed |
 //!
 //! [`fates`] checks transactions and dead letters.
 
@@ -124,6 +125,19 @@ impl History {
             *unsettled <= prefetch,
             "Prefetch",
             format_args!("{delivery:?} exceeds the prefetch {prefetch}"),
+        )
+    }
+
+    /// Checks the delivery of a message that has asked for a delay.
+    ///
+    /// # Errors
+    /// Returns a violation of DelayKept.
+    pub fn check_delay(&self, message: Message, delay: u64, received_at: u64) -> Result<(), Violation> {
+        let waited = self.published_at(message).and_then(|at| received_at.checked_sub(at));
+        require(
+            waited >= Some(delay),
+            "DelayKept",
+            format_args!("{message:?} has waited {waited:?} of {delay}"),
         )
     }
 

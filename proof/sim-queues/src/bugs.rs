@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_amqp::{Connection, Event};
 use quorate_amqp_wire::Method;
-use quorate_amqp_wire::method::{BasicAck, BasicReject};
+use quorate_amqp_wire::method::{BasicAck, BasicCancel, BasicReject};
 use quorate_feed::Feeds;
 use quorate_group::{Context, Kind, Now, Replicated};
 use quorate_kv::MemoryStorage;
@@ -13,7 +13,7 @@ use quorate_sim_base::plant::{Plant, is_planted, planted};
 
 use crate::frames::name;
 use crate::replica::State;
-use crate::topology::LOSSY;
+use crate::topology::{self, CONSUMER_TAG, DELAY_MS, LOSSY};
 
 /// Changes an entry before it is applied, in the same way on all replicas.
 pub fn alter_entry(entry: &mut Entry, feeds: &Feeds) {
@@ -35,9 +35,24 @@ pub fn alter_entry(entry: &mut Entry, feeds: &Feeds) {
                 *number = latest.applied + 1;
             }
             alter_commands(plant, commands);
+            if plant == Plant::RequeueWakesNobody {
+                *commands = std::mem::take(commands).into_iter().flat_map(with_consumer_forgotten).collect();
+            }
         }
         _ => {}
     }
+}
+
+/// Takes a consumer that requeues out of its queue's rotation, without telling its client.
+fn with_consumer_forgotten(command: Command) -> impl Iterator<Item = Command> {
+    let cancel = match command.action {
+        Action::Method { channel, method: Method::BasicReject(BasicReject { requeue: true, .. }) } => {
+            let method = BasicCancel { consumer_tag: name(CONSUMER_TAG), no_wait: true }.into();
+            Some(Command { connection: command.connection, action: Action::Method { channel, method } })
+        }
+        _ => None,
+    };
+    cancel.into_iter().chain([command])
 }
 
 fn alter_commands(plant: Plant, commands: &mut [Command]) {
@@ -51,6 +66,9 @@ fn alter_commands(plant: Plant, commands: &mut [Command]) {
     for command in commands {
         match (plant, &mut command.action) {
             (Plant::CreditLost, Action::Credit { deliveries }) => *deliveries = 0,
+            (Plant::DelayShortened, Action::Publish { message, .. }) => {
+                message.properties = topology::with_delay(&message.properties, DELAY_MS / 2)
+            }
             (Plant::PrefetchIgnored, Action::Method { method: Method::BasicQos(qos), .. }) => {
                 qos.prefetch_count += 1
             }
@@ -90,7 +108,14 @@ pub fn miscounts_commands() -> bool {
     use Plant::*;
     matches!(
         planted(),
-        Some(FeedAcceptsRepeat | FeedAcceptsGap | EndedFeedAccepted | PartialCommit | DropUncounted)
+        Some(
+            FeedAcceptsRepeat
+                | FeedAcceptsGap
+                | EndedFeedAccepted
+                | PartialCommit
+                | DropUncounted
+                | RequeueWakesNobody
+        )
     )
 }
 

@@ -9,7 +9,7 @@ use quorate_checker::queues::{Connection, Delivery, Message, Queue};
 use quorate_sim_base::base::env::Env;
 
 use crate::frames::{Replies, Requests, body_of, identify, name};
-use crate::topology::{self, EXCHANGE, PLAIN, SOURCE, TARGETS};
+use crate::topology::{self, CONSUMER_TAG, DELAY_MS, EXCHANGE, PLAIN, SOURCE, TARGETS};
 use crate::world::{Phase, Shared};
 
 const PREFETCH: u16 = 3;
@@ -59,7 +59,11 @@ impl Session {
         let global = env.random.clients.percent(50);
         let consume = |queue, requests: &mut Requests| {
             requests.call(BasicQos { prefetch_count: PREFETCH, global, ..Default::default() });
-            requests.call(BasicConsume { queue: name(queue), ..Default::default() });
+            requests.call(BasicConsume {
+                queue: name(queue),
+                consumer_tag: name(CONSUMER_TAG),
+                ..Default::default()
+            });
         };
         match role {
             Role::Publisher | Role::Probe(_) => requests.call(ConfirmSelect::default()),
@@ -116,7 +120,12 @@ impl Session {
                 return shared.history.on_delivery(delivery, PREFETCH);
             }
             (Method::BasicDeliver(deliver), _) if self.stage == Stage::Working => {
-                self.move_or_reject(deliver.delivery_tag, identify(body), shared, env)
+                let message = identify(body);
+                self.move_or_reject(deliver.delivery_tag, message, shared, env);
+                if shared.topology.has_delay {
+                    // The broker's clock counts whole milliseconds.
+                    return shared.history.check_delay(message, (DELAY_MS as u64 - 1) * 1_000, env.now);
+                }
             }
             (Method::ConnectionCloseOk(_), _) => {
                 let Stage::Closing { since } = std::mem::replace(&mut self.stage, Stage::Closed) else {

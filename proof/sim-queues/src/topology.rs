@@ -18,11 +18,12 @@ pub const SOURCE: &str = "source";
 pub const LOSSY: &str = "lossy";
 pub const TARGETS: [&str; 2] = ["left", "right"];
 pub const DEAD: &str = "dead";
+pub const CONSUMER_TAG: &str = "worker";
 const DELAYING: &str = "delaying";
 const BULKY: &str = "bulky";
 
 pub const TTL_MS: u64 = 1_000;
-const DELAY_MS: i32 = 200;
+pub const DELAY_MS: i32 = 200;
 
 /// Declaring a queue again takes work in proportion to its arguments. With these, a few declarations use up
 /// the work of an entry.
@@ -34,7 +35,7 @@ pub struct Topology {
     /// The rules of `SOURCE`.
     pub rules: Vec<Reason>,
     has_single_active_consumer: bool,
-    has_delay: bool,
+    pub has_delay: bool,
     target_length: i32,
 }
 
@@ -120,5 +121,9 @@ pub fn waste_work(requests: &mut Requests) {
 /// Returns the properties of a message that asks for a delay, and has the priority 0 or 1.
 pub fn properties(has_priority: bool) -> Properties {
     let with_priority = Properties::decode(vec![0x08, 0, has_priority.into()].into()).expect("a priority");
-    with_priority.with_headers(&Table::from_iter([("x-delay", Value::I32(DELAY_MS))]))
+    with_delay(&with_priority, DELAY_MS)
+}
+
+pub fn with_delay(properties: &Properties, delay_ms: i32) -> Properties {
+    properties.with_headers(&Table::from_iter([("x-delay", Value::I32(delay_ms))]))
 }

@@ -94,3 +94,10 @@ fn a_message_is_moved_or_dies_by_a_rule() {
     }
     assert_eq!(check(&|it| it.counted_drops = 1), Some("DropsCounted"));
 }
+
+#[test]
+fn a_delayed_message_waits_for_its_delay() {
+    let (history, [first, _]) = two_messages();
+    let verdicts = [15, 14, 9].map(|received_at| violated(history.check_delay(first, 5, received_at)));
+    assert_eq!(verdicts, [None, Some("DelayKept"), Some("DelayKept")]);
+}

@@ -68,6 +68,10 @@ macro_rules! bugs_with_services {
             "a consumer gets one delivery more than its prefetch";
         CreditLost: "credit-lost", QUEUES, "the property Liveness",
             "a connection gets no credit for what it has written";
+        RequeueWakesNobody: "requeue-wakes-nobody", QUEUES, "the property Liveness",
+            "a consumer that has requeued a message is offered none again";
+        DelayShortened: "delay-shortened", QUEUES, "the property DelayKept",
+            "a delayed message is delivered after half of its delay";
         PartialCommit: "partial-commit", QUEUES, "the property Atomic",
             "one queue refuses its part of a transaction, and the others take theirs";
         CommitWithoutAck: "commit-without-ack", QUEUES, "the property ExactlyOnce",
