@@ -140,8 +140,8 @@ impl GroupKind {
         }
     }
 
-    /// Returns true if each member gets exactly its fair share of the entries of this kind. They are few, have
-    /// about the same size, and determine how full or busy a member is.
+    /// Returns true if each member gets exactly its fair share of the entries of this kind. They are few,
+    /// have about the same size, and determine how full or busy a member is.
     pub fn is_spread_equally(self) -> bool {
         matches!(self, GroupKind::Volume | GroupKind::Shard)
     }

@@ -1,4 +1,5 @@
-//! Feeds: the commands of one member's connections, which a group applies exactly once and in order.
+//! Feeds: the commands of one member's connections, which a group applies exactly once, and those of
+//! each connection in order.
 //!
 //! An ordinary proposal whose outcome is unknown is never repeated, so its client gets an error. The entries
 //! of a feed are numbered instead, like the requests of a client session (Raft dissertation §6.3). The group
@@ -20,6 +21,7 @@
 extern crate alloc;
 
 mod entry;
+mod fair;
 mod feeds;
 mod monitor;
 mod sender;

@@ -12,10 +12,12 @@ use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Encode, Writer};
 
 use crate::entry::{Entry, FeedId};
+use crate::fair::FairQueue;
 use crate::feeds::{Feed, Feeds};
 
-/// The commands in unapplied entries take at most this much, unless there is only one.
-pub const MAX_IN_FLIGHT_BYTES: usize = 4 << 20;
+/// The commands in unapplied entries take at most this much, unless there is only one. A new command waits
+/// for all of these, but passes those of busy connections that are in no entry yet.
+pub const MAX_IN_FLIGHT_BYTES: usize = 1 << 20;
 
 /// The commands of an entry take at most this much, unless there is only one.
 pub const MAX_ENTRY_BYTES: usize = 256 << 10;
@@ -42,8 +44,8 @@ pub struct Sender<C> {
     id: FeedId,
     nonce: u64,
     phase: Phase,
-    /// The commands that are in no entry yet, with their sizes.
-    waiting: VecDeque<(C, usize)>,
+    /// The commands that are in no entry yet.
+    waiting: FairQueue<C>,
     /// The entries after number `applied`.
     in_flight: VecDeque<InFlight>,
     in_flight_bytes: usize,
@@ -62,7 +64,7 @@ impl<C: Encode> Sender<C> {
             id: feeds.next_id(member),
             nonce,
             phase: Phase::Opening,
-            waiting: VecDeque::new(),
+            waiting: FairQueue::default(),
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             applied: 0,
@@ -85,10 +87,17 @@ impl<C: Encode> Sender<C> {
         self.phase == Phase::Ended
     }
 
-    /// Queues a command whose encoding takes about `bytes`.
-    pub fn push(&mut self, command: C, bytes: usize) {
+    /// Must directly precede a connection's first [`push`](Self::push), whose command then passes no other.
+    /// So a client that reconnects finds its former connection ended, and short connections neither starve
+    /// the others nor add to their backlog without bound.
+    pub fn begin_connection(&mut self, connection: u64) {
+        self.waiting.start_last(connection);
+    }
+
+    /// Queues a command of a connection, whose encoding takes about `bytes`.
+    pub fn push(&mut self, connection: u64, command: C, bytes: usize) {
         if self.phase != Phase::Ended {
-            self.waiting.push_back((command, bytes));
+            self.waiting.push(connection, command, bytes);
         }
     }
 
@@ -127,7 +136,7 @@ impl<C: Encode> Sender<C> {
         }
         if self.phase == Phase::Ended || !is_own || !feed.is_open {
             self.phase = Phase::Ended;
-            self.waiting.clear();
+            self.waiting = FairQueue::default();
             self.in_flight.clear();
             return;
         }
@@ -166,8 +175,8 @@ impl<C: Encode> Sender<C> {
     fn next_entry(&mut self) -> Option<InFlight> {
         let mut commands = Vec::new();
         let mut command_bytes = 0;
-        while let Some((command, bytes)) = self.waiting.pop_front_if(|(_, bytes)| {
-            let total = command_bytes + *bytes;
+        while let Some((command, bytes)) = self.waiting.pop_if(|bytes| {
+            let total = command_bytes + bytes;
             let fits_window = self.in_flight_bytes + total <= MAX_IN_FLIGHT_BYTES;
             match commands.is_empty() {
                 true => fits_window || self.in_flight.is_empty(),

@@ -42,7 +42,8 @@ impl Member {
 }
 
 #[test]
-fn commands_are_executed_once_and_in_order() {
+fn the_commands_of_each_connection_are_executed_once_and_in_order() {
+    const CONNECTIONS: u64 = 3;
     for seed in 0..100 {
         let mut random = Random::new(seed);
         let mut member = Member::new();
@@ -50,7 +51,7 @@ fn commands_are_executed_once_and_in_order() {
         let mut pushed = 0;
         for _ in 0..100_000 {
             if pushed < 100 && random.percent(30) {
-                member.sender.push(pushed, 1 << random.below(24));
+                member.sender.push(pushed % CONNECTIONS, pushed, 1 << random.below(24));
                 pushed += 1;
             }
             member.sender.tick();
@@ -64,14 +65,42 @@ fn commands_are_executed_once_and_in_order() {
                 break;
             }
         }
-        assert_eq!(member.executed, Vec::from_iter(0..100), "seed {seed}");
+        let mut expected = Vec::from_iter(0..100);
+        for commands in [&mut member.executed, &mut expected] {
+            commands.sort_by_key(|command| command % CONNECTIONS);
+        }
+        assert_eq!(member.executed, expected, "seed {seed}");
     }
+}
+
+#[test]
+fn a_modest_connection_passes_the_backlog_of_busy_ones() {
+    const MODEST: u64 = u64::MAX;
+    let mut member = Member::open();
+    (0..20_000).for_each(|command| member.sender.push(command / 1_000, command, 1 << 10));
+    member.commit_all();
+    member.sender.push(MODEST, MODEST, 100);
+    member.commit_all();
+    assert!(member.executed.contains(&MODEST) && member.executed.len() < 5_000);
+}
+
+#[test]
+fn a_large_command_is_not_starved_by_small_ones() {
+    const LARGE: [u64; 2] = [u64::MAX - 1, u64::MAX];
+    let mut member = Member::open();
+    LARGE.into_iter().for_each(|command| member.sender.push(0, command, 4 * MAX_IN_FLIGHT_BYTES));
+    let mut feed_modestly = |command| {
+        member.sender.push(1, command, 100);
+        member.commit_all();
+    };
+    (0..5).for_each(&mut feed_modestly);
+    assert!(LARGE.iter().all(|command| member.executed.contains(command)), "{:?}", member.executed);
 }
 
 #[test]
 fn the_window_and_each_entry_are_bounded_but_take_one_larger_command() {
     let mut member = Member::open();
-    (0..100).for_each(|command| member.sender.push(command, MAX_ENTRY_BYTES / 2));
+    (0..100).for_each(|command| member.sender.push(0, command, MAX_ENTRY_BYTES / 2));
     let entries = member.sender.poll();
     assert_eq!((entries.len(), member.sender.poll().len()), (MAX_IN_FLIGHT_BYTES / MAX_ENTRY_BYTES, 0));
     member.commit(&entries[0]);
@@ -79,7 +108,7 @@ fn the_window_and_each_entry_are_bounded_but_take_one_larger_command() {
     assert_eq!(member.sender.poll().len(), 1);
 
     let mut member = Member::open();
-    [1, 2 * MAX_IN_FLIGHT_BYTES, 1].into_iter().for_each(|bytes| member.sender.push(0, bytes));
+    [1, 2 * MAX_IN_FLIGHT_BYTES, 1].into_iter().for_each(|bytes| member.sender.push(0, 0, bytes));
     for executed in 1..=3 {
         member.commit_all();
         assert_eq!(member.executed.len(), executed);
@@ -89,7 +118,7 @@ fn the_window_and_each_entry_are_bounded_but_take_one_larger_command() {
 #[test]
 fn repetitions_slow_down_while_nothing_is_applied() {
     let mut member = Member::open();
-    member.sender.push(0, 1);
+    member.sender.push(0, 0, 1);
     member.sender.poll();
     let is_repeated = |_: &u32| {
         member.sender.tick();
@@ -103,7 +132,7 @@ fn late_entries_of_a_former_process_change_nothing() {
     let mut member = Member::new();
     let open = member.sender.poll().remove(0);
     member.commit(&open);
-    member.sender.push(7, 1);
+    member.sender.push(0, 7, 1);
     let commands = member.sender.poll().remove(0);
     let former = std::mem::replace(&mut member.sender, Sender::new(MEMBER, 2, &member.feeds, TIMEOUT_TICKS));
     member.commit_all();
@@ -138,7 +167,7 @@ fn only_a_silent_feed_ends_and_it_stays_ended() {
         monitor.tick(&member.feeds) == [feed]
     };
     assert_eq!(Vec::from_iter((1..17).filter(is_ended)), [12, 15]);
-    member.sender.push(7, 1);
+    member.sender.push(0, 7, 1);
     let commands = member.sender.poll().remove(0);
     let end = quorate_protocol::codec::Writer::whole(&Entry::<u64>::End { feed });
     member.commit(&end);

@@ -6,14 +6,16 @@ use quorate_kv::*;
 
 use crate::common::{Store, bytes, random, then};
 
+type Write = (Bytes, Option<Bytes>);
+
 /// Returns batches, each with whether it compacts. A key can occur twice in one.
-fn batches() -> impl Strategy<Value = Vec<(Vec<(Bytes, Option<Bytes>)>, bool)>> {
+fn batches() -> impl Strategy<Value = Vec<(Vec<Write>, bool)>> {
     let value = prop::option::weighted(0.6, prop::sample::select(vec!["", "1", "2"]).prop_map(bytes));
     let writes = prop::collection::vec((random::key(), value), 0..6);
     prop::collection::vec((writes, prop::bool::weighted(0.2)), 1..20)
 }
 
-fn operation((key, value): (Bytes, Option<Bytes>)) -> Op {
+fn operation((key, value): Write) -> Op {
     match value {
         Some(value) => Op::Put(Put { key, value, ..Put::default() }),
         None => Op::DeleteRange(DeleteRange { range: KeyRange::single(key), prev_kv: false }),

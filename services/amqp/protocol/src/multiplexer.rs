@@ -50,8 +50,11 @@ impl Multiplexer {
     /// Queues what [`Connection::take_actions`](crate::Connection::take_actions) has returned.
     pub fn submit(&mut self, key: ConnectionKey, actions: impl IntoIterator<Item = Action>) {
         for action in actions.into_iter().filter(|_| key.nonce == self.nonce) {
+            if matches!(action, Action::Connect { .. }) {
+                self.sender.begin_connection(key.number);
+            }
             let weight = action.weight();
-            self.sender.push(Command { connection: key.number, action }, weight);
+            self.sender.push(key.number, Command { connection: key.number, action }, weight);
         }
     }
 

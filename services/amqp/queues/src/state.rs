@@ -64,8 +64,8 @@ pub use topology::Defaults;
 use topology::Topology;
 use transfer::Import;
 
-/// The store is compacted when about this much is obsolete.
-const COMPACTION_BYTES: u64 = 4 << 20;
+/// The store is compacted when about this much is obsolete. A checkpoint writes what is not compacted yet.
+const COMPACTION_BYTES: u64 = 256 << 10;
 
 #[derive(Debug)]
 pub struct VirtualHost<S> {

@@ -15,6 +15,7 @@ mod direct_replies;
 mod expiry;
 mod failover;
 mod handshake;
+mod multiplexer;
 mod overdraft;
 mod overload;
 mod queues;
