@@ -86,6 +86,11 @@ fn items<'a>(file: &'a Value, section: &'static str) -> Result<Vec<Item<'a>>, St
     }
 }
 
+/// RabbitMQ, too, does not import the exchanges that it declares itself.
+fn is_built_in(exchange: &str) -> bool {
+    exchange.is_empty() || exchange.starts_with("amq.")
+}
+
 /// Returns the virtual host to import, or `None` if the file names none.
 fn choose<'a>(file: &'a Value, target: &str, from: Option<&str>) -> Result<Option<&'a str>, String> {
     let mut declared = BTreeSet::new();
@@ -94,7 +99,10 @@ fn choose<'a>(file: &'a Value, target: &str, from: Option<&str>) -> Result<Optio
     }
     let mut used = BTreeSet::new();
     for section in SECTIONS {
-        used.extend(items(file, section)?.iter().filter_map(|item| item.fields["vhost"].as_str()));
+        let is_own = |item: &&Item| section != "exchanges" || !item.text("name").is_ok_and(is_built_in);
+        used.extend(
+            items(file, section)?.iter().filter(is_own).filter_map(|item| item.fields["vhost"].as_str()),
+        );
     }
     let all = &declared | &used;
     // Nearly every broker has an unused `/`, so those with definitions go first.
@@ -196,8 +204,7 @@ impl Plan {
     fn add_exchange<'a>(&mut self, item: Item<'a>, left_out: &mut LeftOut<'a>) -> Result<(), String> {
         let name = item.text("name")?;
         let kind = item.text("type")?;
-        // RabbitMQ, too, ignores the exchanges that it declares itself.
-        if name.is_empty() || name.starts_with("amq.") {
+        if is_built_in(name) {
             return Ok(());
         }
         if !EXCHANGE_TYPES.contains(&kind) {

@@ -24,7 +24,11 @@ fn the_virtual_host_is_the_only_one_in_use_or_has_the_same_name_or_is_named() {
         parse(file, target, from)
             .map(|plan| String::from_iter(plan.definitions.queues.into_iter().map(|it| it.name)))
     };
-    let one = json!({ "vhosts": [{ "name": "/" }, { "name": "My_App" }], "queues": [queue("My_App")] });
+    let one = json!({
+        "vhosts": [{ "name": "/" }, { "name": "My_App" }],
+        "exchanges": [{ "vhost": "/", "name": "amq.rabbitmq.log", "type": "topic" }],
+        "queues": [queue("My_App")],
+    });
     assert_eq!(chosen(&one, "app", None).unwrap(), "of My_App");
     assert_eq!(chosen(&one, "app", Some("/")).unwrap(), "");
     let two = json!({ "queues": [queue("/"), queue("shop")] });

@@ -80,6 +80,14 @@ fn a_new_limit_makes_dead_letters_of_waiting_messages() {
     change(&mut cluster, "q", Some(&[route[0], route[1], ("x-max-length", I32(1))]), true).unwrap();
     assert_eq!(cluster.take_bodies(client, "dead"), ["1", "2"]);
     assert!(change(&mut cluster, "q", None, false).is_err(), "it would lose its dead-letter exchange");
+    for mistyped in [
+        &[("x-dead-letter-exchange", "typo".into())][..],
+        &[route[0], ("x-dead-letter-routing-key", "typo".into())],
+        &[route[0]],
+    ] {
+        assert!(change(&mut cluster, "q", Some(mistyped), false).is_err(), "{mistyped:?}");
+    }
+    change(&mut cluster, "q", Some(&[("x-dead-letter-exchange", "amq.direct".into())]), false).unwrap();
     assert_eq!(cluster.take_bodies(client, "q"), ["3"]);
 }
 

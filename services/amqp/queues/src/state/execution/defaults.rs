@@ -10,7 +10,7 @@ use super::direct_replies::is_reply_queue;
 use crate::arguments::precondition_failed;
 use crate::command::DefaultsChange;
 use crate::limits;
-use crate::rules::{self, Overflow, QueueRules};
+use crate::rules::{self, DeadLetterRoute, Overflow, QueueRules};
 use crate::state::records::{DefaultsId, QueueId};
 use crate::state::timers::Purpose;
 use crate::state::topology::Defaults;
@@ -68,12 +68,23 @@ impl Execution<'_> {
             && rules.is_exceeded_by(ready, self.content.lists.body_bytes(queue.ready));
         let expires_sooner =
             rules.expires_ms.unwrap_or(u64::MAX) < queue.rules.expires_ms.unwrap_or(u64::MAX);
-        let loses_dead_letters = queue.rules.dead_letters.is_some() && rules.dead_letters.is_none();
+        let loses_dead_letters = queue.rules.dead_letters.is_some()
+            && queue.rules.dead_letters != rules.dead_letters
+            && !rules.dead_letters.as_ref().is_some_and(|route| self.has_target(route));
         if overflows || (expires_sooner || loses_dead_letters) && ready != 0 {
             let subject = self.subject("queue", &queue.name);
             return Err(precondition_failed(format_args!("the defaults could drop messages of {subject}")));
         }
         Ok(())
+    }
+
+    /// Returns true if the route's exchange exists, or for the default exchange the queue that it names.
+    fn has_target(&self, route: &DeadLetterRoute) -> bool {
+        if route.exchange.is_empty() {
+            route.routing_key.as_ref().is_some_and(|key| self.content.topology.queue_named(key).is_some())
+        } else {
+            self.find_exchange(&route.exchange).is_ok()
+        }
     }
 
     fn set_rules(&mut self, id: QueueId, rules: QueueRules) {
