@@ -31,6 +31,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from benches import suite_pages
 from benches.suite_pages import Result
 from benches.suite_sections import ROUNDS, SECTIONS, Options, Run
+from proof.clients.amqp.servers import RABBITMQ
 from proof.clients.processes import QUORATE, ROOT, program, progress, run
 from proof.clients.s3.servers import load_generator
 
@@ -58,6 +59,11 @@ def peer_version(peer: str, options: Options) -> str:
         for jar in options.jars.glob("kafka_2.13-*.jar"):
             return f"Kafka {jar.stem.partition('-')[2]}"
         raise SystemExit(f"{options.jars} has no jar of Kafka: name their folder with --jars")
+    if peer == "RabbitMQ":
+        program("java")
+        for package in options.rabbitmq.glob("conda-meta/rabbitmq-server-*.json"):
+            return f"RabbitMQ {package.name.split('-')[2]}"
+        raise SystemExit(f"{options.rabbitmq} is no conda environment with rabbitmq-server: name one with --rabbitmq")
     if peer == "MinIO":
         load_generator()
     if peer == "Valkey":
@@ -156,6 +162,7 @@ def parse() -> Options:
     parser.add_argument("--minio", default="minio", help="default: on PATH")
     parser.add_argument("--valkey", default="", help="the folder of Valkey's programs (default: on PATH)")
     parser.add_argument("--jars", type=pathlib.Path, default=".", help="the folder of Kafka's jars, as for benches/kafka/goals.py")
+    parser.add_argument("--rabbitmq", type=pathlib.Path, default=RABBITMQ, help="its conda environment, as for benches/amqp/speed.py")
     parser.add_argument("--minutes", type=float, default=math.inf, help="go down to two long rounds if the run would take longer")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="only try the sections, with tiny loads, and store nothing")

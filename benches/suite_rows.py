@@ -70,7 +70,7 @@ def calls(load: str, label: str, is_in_readme: bool = False) -> list[Row]:
 
 
 def slowest(load: str) -> Row:
-    """Each load with long rounds has this row."""
+    """Each load with long rounds has this row, if its tool reports the figure."""
     return Row(f"{load}.slowest", "… slowest request, ms")
 
 
@@ -156,6 +156,18 @@ ROWS = {
         slowest("batches"),
     ],
     "cache": [row for name, label in CACHE_LABELS.items() for row in commands(name, label)],
+    "queues": [
+        *rate("one-quorum", "messages per second through a queue, beside a quorum queue", is_in_readme=True),
+        *rate("one-classic", "the same beside a classic queue, which has one copy"),
+        *rate("hundred-quorum", "messages per second through 100 queues, beside quorum queues"),
+        *rate("hundred-classic", "the same beside 100 classic queues"),
+        Row("lone-quorum.p99", "p99 of a lone message's delay, ms"),
+        Row("lone-quorum.p50", "… p50, ms"),
+        Row("declare-quorum.seconds", "declaring 1,000 queues, s"),
+        Row("idle-quorum.memory", "memory of an idle member, MB"),
+        Row("backlog-quorum.memory", "memory of a member while a million messages wait, MB"),
+        Row("backlog-quorum.peak", "… its peak, MB"),
+    ],
     "mirror": [
         Row("links.seconds", "16 downloads of 8 MiB over links of 100 Mbit/s, s", is_in_readme=True),
         Row("loopback.seconds", "16 downloads of 32 MiB over loopback, s", is_in_readme=True),
@@ -170,5 +182,5 @@ ROWS = {
 PLOTS = {
     "etcd": ["etcd"],
     "kubernetes": ["updates", "watches", "lists"],
-    **{name: [name] for name in ("scale", "members", "s3", "kafka", "cache", "mirror", "recovery")},
+    **{name: [name] for name in ("scale", "members", "s3", "kafka", "cache", "queues", "mirror", "recovery")},
 }

@@ -14,12 +14,14 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
 
 from benches import members
+from benches.amqp import speed as amqp
 from benches.etcd import keyspaces, recovery
 from benches.etcd.side_by_side import ROUND_SECONDS, Report, Store, both
 from benches.kafka import sustained
 from benches.mirror import speed as mirror
 from benches.redis import speed as cache
 from benches.s3 import speed as files
+from proof.clients.amqp import servers as brokers
 from proof.clients.kafka import servers as kafka
 from proof.clients.mirror.network import LOOPBACK, isolate, new_host
 from proof.clients.mirror.servers import Nginx, Site
@@ -43,6 +45,7 @@ class Options(argparse.Namespace):
     minio: str
     valkey: str
     jars: pathlib.Path
+    rabbitmq: pathlib.Path
     quick: bool
 
 
@@ -312,6 +315,35 @@ def caches(run: Run) -> None:
                     run.record(side, f"{name}-{pipeline}", rate=sample.per_second, slowest=sample.slowest_ms)
 
 
+def queues(run: Run) -> None:
+    amqp.load_clients()
+    options = amqp.Options(queues=run.size(amqp.FULL_QUEUES, 10), backlog=run.size(amqp.FULL_BACKLOG, 1000), warm_up=run.size(10, 1))
+
+    def record(case: str, side: amqp.Side) -> None:
+        figures = side.measure(case)
+        # Quorate's figures stand beside those of both types of queues.
+        is_ours = isinstance(side.servers, brokers.Quorate)
+        for queue_type in ["quorum", "classic"] if is_ours else [side.queue_type]:
+            run.record(OURS if is_ours else THEIRS, f"{case}-{queue_type}", **figures)
+
+    with brokers.Quorate(run.options.program) as ours, brokers.RabbitMQ(run.options.rabbitmq) as theirs:
+        sides = [amqp.Side(options, ours, "classic"), amqp.Side(options, theirs, "quorum"), amqp.Side(options, theirs, "classic")]
+        for case, compared, rounds, seconds in (
+            ("idle", sides[:2], 1, 0),
+            ("one", sides, run.long_rounds, run.long_seconds),
+            ("hundred", sides, ROUNDS, run.size(10, 1)),
+            ("lone", sides[:2], ROUNDS, run.size(8, 1)),
+            ("declare", sides[:2], ROUNDS, 0),
+        ):
+            options.seconds = seconds
+            for side in amqp.in_turn(compared, len(run.rounds(rounds))):
+                record(case, side)
+    with brokers.Quorate(run.options.program) as ours:
+        record("backlog", amqp.Side(options, ours, "classic"))
+    with brokers.RabbitMQ(run.options.rabbitmq) as theirs:
+        record("backlog", amqp.Side(options, theirs, "quorum"))
+
+
 def mirrors(run: Run) -> None:
     isolate()
     options = mirror.Options(program=run.options.program)
@@ -365,6 +397,7 @@ SECTIONS = {
     "mirror": Section(mirrors, "nginx", 65),
     "recovery": Section(failures, "etcd", 25),
     "kafka": Section(topics, "Kafka", 810, 90, disk_gb=35),
+    "queues": Section(queues, "RabbitMQ", 1100, 130),
     "etcd": Section(puts_and_reads, "etcd", 280, 65),
     "updates": Section(updates, "etcd", 200, 65),
     "cache": Section(caches, "Valkey", 240, 60),

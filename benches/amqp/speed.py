@@ -52,9 +52,11 @@ BACKLOG_GOAL_MB = 400
 QUIET_CORES = 0.25
 LONGEST_WAIT_SECONDS = 20
 
-RATE = "messages/s"
-PROCESSOR = "processor µs/message"
-MEMORY = "memory, MB"
+# What the figures are called in the table.
+LABELS = {
+    "rate": "messages/s", "cpu": "processor µs/message", "memory": "memory, MB", "peak": "peak memory, MB",
+    "p50": "median, ms", "p99": "p99, ms", "seconds": "seconds",
+}
 
 Figures = dict[str, float]
 
@@ -79,12 +81,12 @@ class Side:
     queue_type: str
 
     def measure(self, case: str) -> Figures:
-        name = f"{case}, {type(self.servers).__name__}, {self.queue_type}"
+        title = f"{case}, {type(self.servers).__name__}, {self.queue_type}"
         try:
             figures = CASES[case](self)
         except Failure as failure:
-            raise Failure(f"{name}: {failure}") from None
-        progress(f"{name}: {'; '.join(f'{label}: {shown(figure)}' for label, figure in figures.items())}")
+            raise Failure(f"{title}: {failure}") from None
+        progress(f"{title}: {'; '.join(f'{LABELS[name]}: {shown(figure)}' for name, figure in figures.items())}")
         return figures
 
     @contextlib.contextmanager
@@ -138,10 +140,10 @@ class Side:
         ]
         passed = min(sum(it[measured]) for it in counts)
         require(passed, "no message has passed after the warm-up")
-        return {RATE: passed / sum(lengths[measured]), PROCESSOR: 1e6 * used / min(map(sum, counts))}
+        return {"rate": passed / sum(lengths[measured]), "cpu": 1e6 * used / min(map(sum, counts))}
 
     def largest_server(self) -> Figures:
-        return {MEMORY: max(map(self.servers.resident, range(SERVERS))) / 1e6}
+        return {"memory": max(map(self.servers.resident, range(SERVERS))) / 1e6}
 
     def idle(self) -> Figures:
         return self.largest_server()
@@ -159,8 +161,8 @@ class Side:
         with self.temporary_queues(1) as pattern:
             intervals = self.perf_test(pattern, 1, flags)
         require(len(intervals) > 1 and float(intervals[1]["received (msg/s)"]), "no message has passed after the warm-up")
-        columns = {"median, ms": "median", "p99, ms": "99th p."}
-        return {label: float(intervals[1][f"{column} consumer latency (µs)"]) / 1e3 for label, column in columns.items()}
+        columns = {"p50": "median", "p99": "99th p."}
+        return {name: float(intervals[1][f"{column} consumer latency (µs)"]) / 1e3 for name, column in columns.items()}
 
     def declare(self) -> Figures:
         with self.temporary_queues(self.options.queues) as pattern, self.channel() as channel:
@@ -177,7 +179,7 @@ class Side:
             waiting = channel.queue_declare("backlog-0", passive=True).method.message_count
         require(waiting == count, f"{waiting:,} messages wait, and not {count:,}")
         peak = max(self.servers.resident(at, "VmHWM") for at in range(SERVERS))
-        return self.largest_server() | {"peak memory, MB": peak / 1e6}
+        return self.largest_server() | {"peak": peak / 1e6}
 
 
 # Idle memory comes first, because servers keep memory that a load has made them take.
@@ -189,12 +191,12 @@ CASES: dict[str, Callable[[Side], Figures]] = {
 Goal = tuple[str, Callable[[float, float, float], bool]]
 FASTER: Goal = "3 × quorum, and classic", lambda ours, quorum, classic: ours >= max(3 * quorum, classic)
 GOALS: dict[tuple[str, str], Goal] = {
-    ("idle", MEMORY): ("half of RabbitMQ's", lambda ours, quorum, _: ours <= quorum / 2),
-    ("one", RATE): FASTER,
-    ("hundred", RATE): FASTER,
-    ("lone", "p99, ms"): ("at most quorum", lambda ours, quorum, _: ours <= quorum),
+    ("idle", "memory"): ("half of RabbitMQ's", lambda ours, quorum, _: ours <= quorum / 2),
+    ("one", "rate"): FASTER,
+    ("hundred", "rate"): FASTER,
+    ("lone", "p99"): ("at most quorum", lambda ours, quorum, _: ours <= quorum),
     (f"declare {FULL_QUEUES:,}", "seconds"): ("a tenth of quorum", lambda ours, quorum, _: ours <= quorum / 10),
-    (f"backlog of {FULL_BACKLOG:,}", MEMORY): (f"at most {BACKLOG_GOAL_MB}", lambda ours, *_: ours <= BACKLOG_GOAL_MB),
+    (f"backlog of {FULL_BACKLOG:,}", "memory"): (f"at most {BACKLOG_GOAL_MB}", lambda ours, *_: ours <= BACKLOG_GOAL_MB),
 }
 
 
@@ -209,19 +211,27 @@ def await_quiet(sides: list[Side]) -> None:
     progress("the servers are still busy")
 
 
+def in_turn(sides: list[Side], rounds: int) -> Iterator[Side]:
+    """Yields each side in each round, when the servers are quiet. Another side begins each round."""
+    for number in range(rounds):
+        for step in range(len(sides)):
+            await_quiet(sides)
+            yield sides[(number + step) % len(sides)]
+
+
 def report(case: str, samples: list[list[Figures]]) -> None:
     """`samples` has the rounds of each side."""
-    for label in samples[0][0]:
-        rounds = [[figures[label] for figures in side] for side in samples]
+    for name in samples[0][0]:
+        rounds = [[figures[name] for figures in side] for side in samples]
         medians = list(map(statistics.median, rounds))
         cells = [
             shown(median) + (f" ({shown(min(values))} to {shown(max(values))})" if len(set(values)) > 1 else "")
             for median, values in zip(medians, rounds)
         ]
         verdict = ""
-        if goal := GOALS.get((case, label)):
+        if goal := GOALS.get((case, name)):
             verdict = f"{goal[0]}: {'met' if goal[1](*medians) else 'missed'}"
-        row(f"{case}: {label}", *cells, verdict)
+        row(f"{case}: {LABELS[name]}", *cells, verdict)
 
 
 def measure_in_turn(options: Options, cases: list[str]) -> None:
@@ -229,11 +239,8 @@ def measure_in_turn(options: Options, cases: list[str]) -> None:
         sides = [Side(options, quorate, "classic"), Side(options, rabbitmq, "quorum"), Side(options, rabbitmq, "classic")]
         for case in cases:
             samples: list[list[Figures]] = [[] for _ in sides]
-            for number in range(1 if case == "idle" else options.rounds):
-                # Another side begins each round.
-                for at in ((number + step) % len(sides) for step in range(len(sides))):
-                    await_quiet(sides)
-                    samples[at].append(sides[at].measure(case))
+            for side in in_turn(sides, 1 if case == "idle" else options.rounds):
+                samples[sides.index(side)].append(side.measure(case))
             report(f"declare {options.queues:,}" if case == "declare" else case, samples)
 
 
@@ -244,6 +251,13 @@ def measure_backlog(options: Options) -> None:
         with RabbitMQ(options.rabbitmq) as rabbitmq:
             samples.append([Side(options, rabbitmq, queue_type).measure("backlog")])
     report(f"backlog of {options.backlog:,}", samples)
+
+
+def load_clients() -> None:
+    if not all((INSTALLED / kit).is_dir() for kit in ("python", "perf-test")):
+        raise SystemExit("run proof/clients/amqp/install.sh python perf-test first")
+    sys.path.append(f"{INSTALLED}/python")
+    warnings.filterwarnings("ignore", "BlockingConnection is deprecated")
 
 
 def positive(text: str) -> int:
@@ -265,14 +279,11 @@ def main() -> None:
     options = parser.parse_args(namespace=Options())
     if unknown := set(options.cases) - set(CASES):
         parser.error(f"no such case: {', '.join(sorted(unknown))}")
-    if not all((INSTALLED / kit).is_dir() for kit in ("python", "perf-test")):
-        parser.error("run proof/clients/amqp/install.sh python perf-test first")
-    sys.path.append(f"{INSTALLED}/python")
-    warnings.filterwarnings("ignore", "BlockingConnection is deprecated")
+    load_clients()
 
     heading("", "Quorate", "quorum queues", "classic queues", "goal")
-    if in_turn := [case for case in CASES if case in options.cases and case != "backlog"]:
-        measure_in_turn(options, in_turn)
+    if cases := [case for case in CASES if case in options.cases and case != "backlog"]:
+        measure_in_turn(options, cases)
     if "backlog" in options.cases:
         measure_backlog(options)
 
