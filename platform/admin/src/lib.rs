@@ -30,5 +30,7 @@ pub mod trash;
 
 pub use admission::{Admission, Caller, Gate, Service};
 pub use member::{api_error, confirm_read, propose, refusal, service, users};
-pub use registry::{Api, BuildResult, Port, ReadinessCheck, Registration, Registry};
+pub use registry::{
+    Api, BuildResult, DevClient, Flag, HttpApi, Port, ReadinessCheck, Registration, Registry,
+};
 pub use route::{Need, Route};

@@ -2,14 +2,16 @@
 
 use std::collections::HashMap;
 use std::error::Error;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
+use axum::Router;
 use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::{Call, ResponseFuture};
 use quorate_api::schema::{Method, Schema};
-use quorate_config::Config;
+use quorate_config::{Config, Url};
 use quorate_group::cluster::assessment::Health;
 use quorate_kv::{Directory, DirectoryEntry, GroupKind};
+use quorate_node::Cluster;
 use quorate_node::cluster::ServiceBuilder;
 
 use crate::admission::Service;
@@ -26,12 +28,32 @@ pub struct Registration {
     pub kind: GroupKind,
     pub build: fn(&Config, &'static Registry) -> BuildResult,
     pub ports: &'static [Port],
+    pub flags: &'static [Flag],
     pub apis: &'static [Api],
+    pub http: Option<HttpApi>,
     pub readiness: &'static [ReadinessCheck],
     pub console: &'static [File],
     /// Describes a group for a backup; `None` if the service's data is not saved group by group.
     pub backup: Option<fn(&Directory, &DirectoryEntry) -> pb::saved_group::Kind>,
     pub resources: Option<&'static dyn Resources>,
+}
+
+impl Registration {
+    /// Returns a registration without any of the optional parts.
+    pub const fn new(kind: GroupKind, build: fn(&Config, &'static Registry) -> BuildResult) -> Registration {
+        Registration {
+            kind,
+            build,
+            ports: &[],
+            flags: &[],
+            apis: &[],
+            http: None,
+            readiness: &[],
+            console: &[],
+            backup: None,
+            resources: None,
+        }
+    }
 }
 
 /// A port for the clients of a protocol. Its flag, its validation, and its URLs under `quorate init` and
@@ -43,6 +65,43 @@ pub struct Port {
     pub usual: u16,
     /// The distance from the client port under `quorate dev --client-port`. It is below 10.
     pub dev_offset: u16,
+    /// `None` if `quorate dev` has flags for the protocol, and so announces it itself.
+    pub dev_client: Option<DevClient>,
+}
+
+/// How `quorate dev` tells its user to reach a port.
+pub struct DevClient {
+    pub protocol: &'static str,
+    /// The environment variable in which a command gets the URL, unless it is set already.
+    pub variable: &'static str,
+    /// Returns the URL for clients, given that of the listener.
+    pub url: fn(&Url) -> String,
+    /// Returns commands to try without TLS, given the URL for clients.
+    pub examples: fn(&str) -> String,
+}
+
+/// A flag of `quorate serve` that only one service reads.
+pub struct Flag {
+    pub name: &'static str,
+    pub default: &'static str,
+    pub help: &'static str,
+    /// Returns why a value is invalid.
+    pub check: fn(&str) -> Result<(), &'static str>,
+}
+
+impl Flag {
+    pub fn value<'a>(&self, config: &'a Config) -> &'a str {
+        config.other_flags.get(self.name).map_or(self.default, String::as_str)
+    }
+}
+
+/// Plain HTTP on the client ports, for the tools of another system. The service checks credentials and
+/// quotas itself; a request's extensions have its connection's `quorate_budget::Client`. Web pages of other
+/// origins are refused, as they are for Quorate's own gRPC services.
+pub struct HttpApi {
+    /// The beginning of all its paths, with a slash at both ends.
+    pub prefix: &'static str,
+    pub routes: fn(&Arc<Cluster>) -> Router,
 }
 
 /// A gRPC service.
@@ -81,6 +140,18 @@ impl Registry {
 
     pub fn ports(&self) -> impl Iterator<Item = &'static Port> + use<> {
         self.services.iter().flat_map(|service| service.ports)
+    }
+
+    pub fn flags(&self) -> impl Iterator<Item = &'static Flag> + use<> {
+        self.services.iter().flat_map(|service| service.flags)
+    }
+
+    pub fn http_apis(&self) -> impl Iterator<Item = &'static HttpApi> + use<> {
+        self.services.iter().flat_map(|service| &service.http)
+    }
+
+    pub fn is_http_api(&self, path: &str) -> bool {
+        self.http_apis().any(|api| path.starts_with(api.prefix))
     }
 
     pub fn readiness(&self) -> Vec<&'static ReadinessCheck> {

@@ -127,6 +127,8 @@ pub struct Config {
     pub kafka: KafkaSettings,
     /// The URLs of the registered ports that have no field of their own, by flag.
     pub other_listeners: BTreeMap<&'static str, Vec<Url>>,
+    /// The values of the flags that services register, unless they are the defaults.
+    pub other_flags: BTreeMap<&'static str, String>,
     /// The bytes of memory that the member divides among its services. `None` derives them from the machine.
     pub memory_limit: Option<u64>,
     /// The bytes of memory that all caches on this member may use together. `None` selects a third of the
@@ -266,6 +268,7 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     files: FileSettings::default(),
     kafka: KafkaSettings::default(),
     other_listeners: BTreeMap::new(),
+    other_flags: BTreeMap::new(),
     memory_limit: None,
     cache_memory: None,
     index_memory: None,

@@ -103,6 +103,7 @@ impl Delivery {
 
 pub struct Amqp {
     pub socket: TcpStream,
+    pub server_properties: Table,
     tls: Option<ClientConnection>,
     input: BytesMut,
     /// The method whose content is arriving, and that content so far.
@@ -125,6 +126,7 @@ impl Amqp {
         let (socket, tls) = dialer.dial()?;
         let mut amqp = Amqp {
             socket,
+            server_properties: Table::default(),
             tls,
             input: BytesMut::new(),
             incoming: None,
@@ -135,7 +137,10 @@ impl Amqp {
             block_reason: None,
         };
         amqp.write(&PROTOCOL_HEADER)?;
-        amqp.reply()?;
+        amqp.server_properties = match amqp.reply()?.0 {
+            Method::ConnectionStart(start) => start.server_properties,
+            other => return Err(unexpected(other)),
+        };
         amqp.call(login.start_ok())?;
         amqp.send(m::ConnectionTuneOk { channel_max: CHANNEL, frame_max: FRAME_MAX, heartbeat: 0 })?;
         amqp.call(m::ConnectionOpen { virtual_host: short(virtual_host), ..Default::default() })?;

@@ -34,12 +34,7 @@ use quorate_admin::Registration;
 use quorate_kv::GroupKind;
 
 pub static REGISTRATION: Registration = Registration {
-    kind: GroupKind::Keyspace,
-    build: service::build,
-    ports: &[],
     apis: routes::APIS,
-    readiness: &[],
     console: console::FILES,
-    backup: None,
-    resources: None,
+    ..Registration::new(GroupKind::Keyspace, service::build)
 };

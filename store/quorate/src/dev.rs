@@ -23,9 +23,9 @@ use crate::flags::LogTarget;
 use crate::logging::{self, Level};
 use cluster::Cluster;
 use home::{Home, name};
+use ports::Announced;
 use tls::Certificates;
 
-mod amqp;
 mod cluster;
 mod command;
 mod home;
@@ -89,7 +89,7 @@ pub(crate) struct Dev {
     #[arg(long, requires = "command")]
     aws_env: bool,
     /// Run this command, and stop the cluster when the command exits. The command gets the cluster's
-    /// addresses in ETCDCTL_ENDPOINTS, and in REDIS_URL and AMQP_URL unless these are set. For example:
+    /// addresses in ETCDCTL_ENDPOINTS, and in variables such as REDIS_URL unless these are set. For example:
     /// quorate dev -- quorate put a b
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -243,8 +243,9 @@ impl Dev {
         let server = nodes.first().and_then(|(config, _)| kafka::bootstrap_server(config));
         variables.push(("QUORATE_KAFKA_SERVER", server.map(Into::into)));
         variables.push(("REDIS_URL", std::env::var_os("REDIS_URL").or(cache_urls.first().map(Into::into))));
-        let amqp_url = nodes.first().and_then(|(config, _)| amqp::url(config));
-        variables.push(("AMQP_URL", std::env::var_os("AMQP_URL").or(amqp_url.map(Into::into))));
+        for port in nodes.iter().flat_map(|(config, _)| ports::announced(config)) {
+            variables.push((port.variable, std::env::var_os(port.variable).or(Some(port.url.into()))));
+        }
         if let Some((config, _)) = nodes.first().filter(|_| self.aws_env) {
             variables.extend(s3::variables(
                 &config.files.listen_s3_urls[0],
@@ -270,7 +271,7 @@ impl Dev {
                 endpoint: config.advertise_client_urls[0].to_string(),
                 s3_endpoint: config.files.listen_s3_urls[0].to_string(),
                 kafka_server: kafka::bootstrap_server(config),
-                amqp_url: amqp::url(config),
+                other_ports: ports::announced(config),
                 cache_url: cache_urls.get(at).cloned(),
                 leads: node.leader() == Some(node.id()),
             })
@@ -293,8 +294,8 @@ impl Dev {
         if !cache_urls.is_empty() {
             let _ = writeln!(out, "Redis: {}", cache_urls.join(" "));
         }
-        let amqp_url = rows.iter().find_map(|row| row.amqp_url.as_deref());
-        out.extend(amqp_url.map(|url| format!("AMQP: {url}\n")));
+        let other_ports = || rows.iter().flat_map(|row| &row.other_ports);
+        out.extend(other_ports().map(|port| format!("{}: {}\n", port.protocol, port.url)));
         // Omit the console's URL with `--tls`, because a browser would need a client certificate.
         if let Some(row) = rows.first().filter(|_| !self.tls) {
             let _ = writeln!(out, "In a browser: {}/console/", row.endpoint);
@@ -323,7 +324,7 @@ impl Dev {
         }
         out.extend(kafka_server.filter(|_| !self.tls).map(kafka::examples));
         out.extend(cache_urls.first().map(|url| redis::examples(url, &flags)));
-        out.extend(amqp_url.filter(|_| !self.tls).map(amqp::examples));
+        out.extend(other_ports().filter(|_| !self.tls).map(|port| port.examples.as_str()));
         if cfg!(debug_assertions) {
             out.push_str("This is a debug build. For speed, use `cargo run --release -- dev`.\n");
         }
@@ -339,7 +340,7 @@ struct Row {
     s3_endpoint: String,
     kafka_server: Option<String>,
     cache_url: Option<String>,
-    amqp_url: Option<String>,
+    other_ports: Vec<Announced>,
     leads: bool,
 }
 
@@ -393,7 +394,7 @@ mod tests {
                 s3_endpoint: url(port + 7),
                 kafka_server,
                 cache_url: None,
-                amqp_url: None,
+                other_ports: Vec::new(),
                 leads: true,
             }]
         };

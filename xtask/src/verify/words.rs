@@ -16,7 +16,7 @@ const SYSTEM: [&str; 10] = ["bin", "dev", "etc", "opt", "proc", "run", "srv", "s
 /// examples.
 const OURS: &[&str] = &[
     "v2", "debug", "config", "v3", "v3alpha", "v3beta", "console", "health", "livez", "readyz", "compute",
-    "app", "backups", "bucket", "BUCKET", "data", "demo", "stats",
+    "app", "backups", "bucket", "BUCKET", "data", "demo", "stats", "api",
 ];
 
 /// Hosts that may be linked to.

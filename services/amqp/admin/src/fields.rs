@@ -1,4 +1,4 @@
-//! AMQP's tables as text for people to read, and from JSON.
+//! AMQP's tables as text for people to read, and to and from JSON.
 
 use quorate_amqp_wire::{Array, ShortString, Table, Value};
 use quorate_api::proto::quorate as pb;
@@ -25,6 +25,24 @@ fn text(value: Value) -> String {
             format!("{{{}}}", Vec::from_iter(fields).join(", "))
         }
         _ => value.as_integer().map(|number| number.to_string()).unwrap_or_default(),
+    }
+}
+
+/// Converts fields as RabbitMQ's management does.
+pub fn to_json<'a>(fields: impl Iterator<Item = (&'a [u8], Value<'a>)>) -> Json {
+    Json::Object(fields.map(|(name, value)| (String::from_utf8_lossy(name).into(), json(value))).collect())
+}
+
+fn json(value: Value) -> Json {
+    match value {
+        Value::Void => Json::Null,
+        Value::Bool(flag) => flag.into(),
+        Value::F32(number) => number.into(),
+        Value::F64(number) => number.into(),
+        Value::Timestamp(seconds) => seconds.into(),
+        Value::Array(items) => items.map(json).collect(),
+        Value::Table(fields) => to_json(fields),
+        _ => value.as_integer().map_or_else(|| text(value).into(), Json::from),
     }
 }
 
@@ -94,10 +112,10 @@ mod tests {
         let inner = Table::from_iter([("flag", Value::Bool(true))]);
         let expected =
             [("a", Value::I64(-7)), ("b", Value::Array(items.items())), ("c", Value::Table(inner.fields()))];
-        assert_eq!(
-            parse(r#"{"a": -7, "b": [0.5, null, "7"], "c": {"flag": true}}"#),
-            Ok(Table::from_iter(expected))
-        );
+        let table = Table::from_iter(expected);
+        let text = r#"{"a":-7,"b":[0.5,null,"7"],"c":{"flag":true}}"#;
+        assert_eq!(to_json(table.fields()).to_string(), text);
+        assert_eq!(parse(text), Ok(table));
     }
 
     #[test]

@@ -25,11 +25,12 @@ pub async fn call(
     needed: Privilege,
     request: Request,
 ) -> Result<Response, Status> {
+    // The rights are checked after this linearizable read, but an absent name is reported only with a right.
+    let entry = virtual_hosts::find(caller.cluster(), given).await;
     if privilege_of(&*users(caller.cluster())?, caller.principal()?, name_for(given)) < Some(needed) {
         return Err(ApiError::PermissionDenied.into());
     }
-    let entry = virtual_hosts::find(caller.cluster(), given).await?;
-    caller.patiently(virtual_hosts::call(caller.cluster(), &entry, request)).await?
+    caller.patiently(virtual_hosts::call(caller.cluster(), &entry?, request)).await?
 }
 
 pub fn short(what: &str, text: &str) -> Result<ShortString, Status> {

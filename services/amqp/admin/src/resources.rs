@@ -8,7 +8,8 @@ use quorate_kv::application::Resource;
 use quorate_node::Cluster;
 use tonic::{Status, async_trait};
 
-use crate::virtual_hosts::{advertised_urls, summary, url};
+use crate::port::{advertised_urls, url};
+use crate::virtual_hosts::summary;
 
 pub struct VirtualHosts;
 

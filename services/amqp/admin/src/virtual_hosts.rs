@@ -5,17 +5,19 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use quorate_admin::guards::Guard;
 use quorate_admin::{Caller, confirm_read, service, trash, users};
+use quorate_amqp_host::AmqpService;
 use quorate_amqp_host::calls::{Error, Request, Response, Summary};
-use quorate_amqp_host::directory::{self, DEFAULT_NAME, NotCreated, name_for};
+use quorate_amqp_host::directory::{self, NotCreated, name_for};
 use quorate_amqp_host::login::privilege_of;
-use quorate_amqp_host::{AmqpService, LISTEN_FLAG};
 use quorate_amqp_wire::ReplyCode;
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_config::{Config, Url};
+use quorate_config::Config;
 use quorate_kv::{Command, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings};
 use quorate_node::Cluster;
 use tonic::{Code, Status};
+
+use crate::port::{advertised_urls, url};
 
 /// How many virtual hosts are asked for their usage at once, and how long each may take.
 const WINDOW: usize = 16;
@@ -67,21 +69,6 @@ fn not_created(error: NotCreated) -> Status {
         NotCreated::Unknown(why) => Status::unavailable(why.0),
         NotCreated::Refused(error) => status_of(error),
     }
-}
-
-/// Returns the URL of a virtual host at a listener. `credentials` is empty, or ends with `@`.
-pub fn url(listener: &Url, credentials: &str, name: &str) -> String {
-    let scheme = if listener.is_secure() { "amqps" } else { "amqp" };
-    let path = if name == DEFAULT_NAME { "%2F" } else { name };
-    format!("{scheme}://{credentials}{}/{path}", listener.authority())
-}
-
-/// Returns the member's AMQP listeners, with the host under which clients reach it.
-pub fn advertised_urls(config: &Config) -> impl Iterator<Item = Url> {
-    let is_tcp = |url: &&Url| url.socket_path().is_none();
-    let host = config.advertise_client_urls.iter().find(is_tcp).map(Url::host);
-    let listeners = config.listen_urls(LISTEN_FLAG).iter().filter(is_tcp);
-    listeners.map(move |url| host.map_or_else(|| url.clone(), |host| url.with_host(host)))
 }
 
 pub fn describe_settings(entry: &DirectoryEntry) -> pb::VirtualHostSettings {

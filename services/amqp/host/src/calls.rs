@@ -107,7 +107,10 @@ pub(crate) async fn answer(
             Ok(Response::Done)
         }
         Request::Summary if !host.has_leader() => Err(unavailable("the virtual host has no leader")),
-        Request::Summary => summary(&cluster, &host).map(Response::Summary),
+        Request::Summary => {
+            let _admitted = host.admit_reader().await;
+            summary(&cluster, &host).map(Response::Summary)
+        }
         Request::Queues { after } => read(&host, |state| queues(state, &after, host.now_ms())).await,
         Request::Queue { name, messages } => {
             read(&host, |state| Response::Queue(details(state, &name, messages as usize, host.now_ms())))
@@ -157,6 +160,7 @@ pub(crate) fn summary(cluster: &Cluster, host: &VirtualHostReplica) -> Result<Su
 /// Reads linearizably.
 async fn read<T>(host: &VirtualHostReplica, read: impl FnOnce(&VirtualHost<Store>) -> T) -> Result<T, Error> {
     host.replica.confirm_read().await.map_err(|_| unavailable("the virtual host has no leader"))?;
+    let _admitted = host.admit_reader().await;
     Ok(read(&*host.read().ok_or_else(failed)?))
 }
 

@@ -32,8 +32,8 @@ pub fn name_for(given: &str) -> &str {
     if matches!(given, "/" | "") { DEFAULT_NAME } else { given }
 }
 
-/// Returns the name that AMQP's error texts use.
-pub(crate) fn name_for_clients(name: &str) -> &str {
+/// Returns the name that AMQP's error texts and the management API use.
+pub fn name_for_clients(name: &str) -> &str {
     if name == DEFAULT_NAME { "/" } else { name }
 }
 

@@ -146,7 +146,8 @@ impl Mailbox {
 impl Link {
     /// # Errors
     /// Returns why the replica takes no connections now.
-    pub fn open(host: &Arc<VirtualHostReplica>) -> Result<Link, &'static str> {
+    pub async fn open(host: &Arc<VirtualHostReplica>) -> Result<Link, &'static str> {
+        let _admitted = host.admit_reader().await;
         let state = host.read().ok_or("the member's replica has failed")?;
         if state.is_restoring() {
             return Err(RESTORING);

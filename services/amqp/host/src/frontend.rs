@@ -53,6 +53,7 @@ pub struct AmqpFrontend {
     pub cluster: Arc<Cluster>,
     pub relay: Relay,
     pub connections: Arc<Connections>,
+    pub announced_version: String,
 }
 
 /// Where an open connection is served.
@@ -75,7 +76,8 @@ impl Frontend for AmqpFrontend {
         Box::pin(async move {
             let client = open.client();
             socket.limit_unsent(MAX_UNSENT_BYTES);
-            let mut handshake = Handshake::new(Identity::default());
+            let mut handshake =
+                Handshake::new(Identity { version: &self.announced_version, ..Identity::default() });
             info.certificate_name.iter().for_each(|name| handshake.offer_certificate(name.clone()));
             let opening = Opener { frontend: &self, client: &client, handshake, login: None };
             let opened = tokio::select! {
@@ -213,7 +215,7 @@ impl Opener<'_> {
     /// Returns why no replica takes the connection, if none does.
     async fn find_replica(&self, name: &str, opening: &Opening) -> Result<Destination, String> {
         let cluster = &self.frontend.cluster;
-        let mut why = match Session::open(cluster, opening.clone()) {
+        let mut why = match Session::open(cluster, opening.clone()).await {
             Ok(session) => return Ok(Destination::Here(Box::new(session))),
             Err(why) if directory::serving_replica(cluster, opening.group).is_some() => why.to_owned(),
             Err(_) => "no member with a replica answers".to_owned(),

@@ -10,6 +10,7 @@
 //! | `session`, `buffers`, `overdraft` | serves an open connection, within the member's memory |
 //! | `feed`, `driver` | joins the connections to the log, and runs the feed's timers |
 //! | `replica`, `blocking`, `space` | hosts the state, says why publishers must wait, and watches the disks |
+//! | `readers` | keeps a slow entry from holding up the threads of clients |
 //! | `copies` | the quota for dead letters and delayed messages |
 //! | `clock` | the time for TTLs and delays |
 //! | [`calls`], `requests`, `operator`, [`backup`] | answers the administration, on a member with a replica |
@@ -31,6 +32,7 @@ pub mod login;
 mod metrics;
 mod operator;
 mod overdraft;
+mod readers;
 mod relay;
 mod replica;
 mod requests;
@@ -39,4 +41,5 @@ mod session;
 mod space;
 
 pub use frontend::LISTEN_FLAG;
+pub use quorate_amqp::DEFAULT_VERSION;
 pub use service::{AmqpBuilder, AmqpService};

@@ -9,9 +9,9 @@ use quorate_node::Cluster;
 use quorate_protocol::layout;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Login {
+pub struct Login {
     pub user: String,
-    pub proof: Proof,
+    pub(crate) proof: Proof,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ layout!(struct Login { user, proof });
 layout!(enum Proof "AMQP: proof of a login" { 0 => None, 1 => Password { revision }, 2 => Certificate });
 
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub enum Refusal {
     Wrong,
     /// The member stops, or too many passwords are being checked.
     Busy,
@@ -45,6 +45,9 @@ pub fn privilege_of(auth: &Auth, principal: &Principal, name: &str) -> Option<Pr
 
 impl Login {
     /// Checks a password. `None` stands for a certificate that names the user.
+    ///
+    /// # Errors
+    /// Fails if the password is wrong, or cannot be checked now.
     pub async fn check(cluster: &Cluster, user: &str, password: Option<&[u8]>) -> Result<Login, Refusal> {
         let auth = cluster.users().ok_or(Refusal::Busy)?;
         let proof = match password {

@@ -30,8 +30,8 @@ fn on_channel(method: impl Into<Method>) -> Action {
 }
 
 impl Channel {
-    fn open(host: &Arc<VirtualHostReplica>) -> Result<Channel, Error> {
-        let link = Link::open(host).map_err(|why| Error::Unavailable(why.into()))?;
+    async fn open(host: &Arc<VirtualHostReplica>) -> Result<Channel, Error> {
+        let link = Link::open(host).await.map_err(|why| Error::Unavailable(why.into()))?;
         link.submit([Action::Connect { wants_cancel: false }, on_channel(ChannelOpen::default())]);
         let deadline = Instant::now() + host.replica.node.request_timeout();
         Ok(Channel { link, events: VecDeque::new(), deadline })
@@ -78,14 +78,14 @@ impl Channel {
 
 /// Returns the answer to a method.
 pub async fn call(host: &Arc<VirtualHostReplica>, method: Method) -> Result<Method, Error> {
-    let mut channel = Channel::open(host)?;
+    let mut channel = Channel::open(host).await?;
     channel.link.submit([on_channel(method)]);
     channel.method().await
 }
 
 /// Returns once all definitions have taken effect.
 pub async fn define(host: &Arc<VirtualHostReplica>, definitions: Vec<Definition>) -> Result<(), Error> {
-    let mut channel = Channel::open(host)?;
+    let mut channel = Channel::open(host).await?;
     let action = |definition| match definition {
         Definition::Method(method) => on_channel(method),
         Definition::Defaults(change) => Action::SetDefaults { channel: CHANNEL, change },
@@ -97,7 +97,7 @@ pub async fn define(host: &Arc<VirtualHostReplica>, definitions: Vec<Definition>
 
 /// Returns once a queue has the message.
 pub async fn publish(host: &Arc<VirtualHostReplica>, message: Message) -> Result<(), Error> {
-    let mut channel = Channel::open(host)?;
+    let mut channel = Channel::open(host).await?;
     let publish = Action::Publish { channel: CHANNEL, is_mandatory: true, message };
     channel.link.submit([on_channel(ConfirmSelect { no_wait: true }), publish]);
     match channel.method().await? {
@@ -113,7 +113,7 @@ pub async fn move_messages(
     to: ShortString,
     count: usize,
 ) -> Result<u64, Error> {
-    let mut channel = Channel::open(host)?;
+    let mut channel = Channel::open(host).await?;
     let find_target =
         || on_channel(QueueDeclare { queue: to.clone(), passive: true, no_wait: true, ..Default::default() });
     let get = on_channel(BasicGet { queue: from, ..BasicGet::default() });

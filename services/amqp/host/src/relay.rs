@@ -215,7 +215,7 @@ async fn serve_stream(cluster: &Arc<Cluster>, request: Request<Incoming>) -> io:
     let opening: Opening = Reader::whole(receive(&mut stream).await?).map_err(io::Error::other)?;
     let node = &cluster.node;
     let failure = node.peers.failure_of(NodeId(opening.member));
-    let opened = Session::open(cluster, opening);
+    let opened = Session::open(cluster, opening).await;
     send(&mut stream, opened.as_ref().map_or_else(|why| why.as_bytes(), |_| &[])).await?;
     let Ok(session) = opened else { return Ok(()) };
     tokio::select! {

@@ -1,7 +1,6 @@
 //! The replica of a virtual host on a member.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -17,12 +16,14 @@ use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_queues::{Entry, ImportOutcome, ImportStep, Output, VirtualHost, VirtualHostKind};
 use quorate_storage::Store;
+use tokio::sync::SemaphorePermit;
 
 use crate::buffers::Buffers;
 use crate::clock::Clock;
 use crate::copies::{self, CopyQuota};
 use crate::directory::name_for_clients;
 use crate::feed::Feed;
+use crate::readers::{self, Readers};
 
 /// The leader ends the feed of a member that has been silent for this many election timeouts.
 pub const FEED_ELECTION_TIMEOUTS: u64 = 10;
@@ -36,6 +37,7 @@ pub struct VirtualHostReplica {
     clock: Arc<Clock>,
     copy_quota: Mutex<CopyQuota>,
     state: RwLock<VirtualHost<Store>>,
+    readers: Readers,
     machine: SharedMachine<Self>,
     proposer: Proposer<ImportOutcome>,
 }
@@ -62,13 +64,19 @@ impl VirtualHostReplica {
             copy_quota: Mutex::default(),
             machine: SharedMachine::new(kind, &state),
             state: RwLock::new(state),
+            readers: Readers::default(),
             proposer: Proposer::new(replica),
         }
     }
 
     /// Locks the state, unless its machine has failed.
     pub fn read(&self) -> Option<RwLockReadGuard<'_, VirtualHost<Store>>> {
-        Some(self.state.read()).filter(|_| !self.replica.has_failed())
+        Some(readers::read(&self.state)).filter(|_| !self.replica.has_failed())
+    }
+
+    /// See [`Readers::admit`].
+    pub async fn admit_reader(&self) -> Option<SemaphorePermit<'_>> {
+        self.readers.admit(&self.state).await
     }
 
     /// Sets what bounds the copies of dead letters and delayed messages.
@@ -132,7 +140,7 @@ impl KindHost for VirtualHostReplica {
 
     /// A message that is consumed before the next checkpoint never reaches the state's file.
     const CHECKPOINTS: Schedule =
-        Schedule { max_pending_bytes: 8 << 20, max_age: Duration::from_secs(2), follows_compactions: false };
+        Schedule { max_pending_bytes: 8 << 20, follows_compactions: false, ..Schedule::DEFAULT };
 
     fn replica(&self) -> &Arc<Replica> {
         &self.replica

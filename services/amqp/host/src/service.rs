@@ -36,7 +36,9 @@ use crate::{blocking, driver, metrics};
 /// How often a stopping member checks whether its feeds have ended.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(5);
 
-pub struct AmqpBuilder;
+pub struct AmqpBuilder {
+    pub announced_version: String,
+}
 
 impl ServiceBuilder for AmqpBuilder {
     fn listeners(&self, config: &Config) -> Vec<Listener> {
@@ -50,10 +52,13 @@ impl ServiceBuilder for AmqpBuilder {
     }
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
+        let buffers = buffers::account_of_member(&cluster.node);
         Arc::new(AmqpService {
+            announced_version: self.announced_version,
             cluster: Arc::clone(cluster),
             exports: Exports::new(cluster),
-            buffers: buffers::account_of_member(&cluster.node),
+            answers: buffers.child(0),
+            buffers,
             space: Arc::default(),
             clock: Arc::default(),
             has_replicas: watch::Sender::new(false),
@@ -64,7 +69,11 @@ impl ServiceBuilder for AmqpBuilder {
 
 pub struct AmqpService {
     cluster: Arc<Cluster>,
+    pub announced_version: String,
     pub exports: Arc<Exports<FileFormat>>,
+    /// The answers of the management API. They share `buffers` with the virtual hosts, like one more of
+    /// these.
+    pub answers: Account,
     buffers: Account,
     space: Arc<Space>,
     clock: Arc<Clock>,
@@ -114,6 +123,7 @@ impl Service for AmqpService {
             cluster: Arc::clone(&self.cluster),
             relay: Relay::new(node),
             connections: frontend::connections(node),
+            announced_version: self.announced_version.clone(),
         });
         ports.into_iter().flatten().for_each(|port| _ = opener.open(port, Arc::clone(&frontend) as _));
         Vec::new()

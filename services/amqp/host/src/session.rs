@@ -76,10 +76,10 @@ pub struct Session {
 impl Session {
     /// # Errors
     /// Returns why this member cannot serve the connection now.
-    pub fn open(cluster: &Arc<Cluster>, opening: Opening) -> Result<Session, &'static str> {
+    pub async fn open(cluster: &Arc<Cluster>, opening: Opening) -> Result<Session, &'static str> {
         let Opening { group, member, login, settings, input } = opening;
-        let link =
-            Link::open(&directory::serving_replica(cluster, group).ok_or("the member has no replica")?)?;
+        let host = directory::serving_replica(cluster, group).ok_or("the member has no replica")?;
+        let link = Link::open(&host).await?;
         let auth = cluster.users().ok_or("the member stops")?;
         let privilege = login.privilege(&auth, &link.host.name).ok_or("the user's rights have changed")?;
         let mut connection = Connection::new(settings, cluster.node.now_ms());
@@ -114,12 +114,15 @@ impl Session {
         let mut is_stopping = false;
         let mut timer = pin!(sleep_until(Instant::now() + TICK));
         let mut has_input_ended = false;
+        let host = Arc::clone(&self.link.host);
         loop {
             if (must_stop || has_input_ended) && !std::mem::replace(&mut is_stopping, true) {
                 self.connection.shut_down("the member stops");
                 timer.as_mut().reset(Instant::now() + STOP_TIMEOUT);
             }
+            let admitted = host.admit_reader().await;
             self.advance();
+            drop(admitted);
             if self.connection.is_finished() || has_input_ended && self.output.is_empty() {
                 return Ok(());
             }

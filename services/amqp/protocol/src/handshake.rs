@@ -44,11 +44,11 @@ const CAPABILITIES: [&str; 9] = [
     "direct_reply_to",
 ];
 
-/// What the server says about itself.
-///
-/// Its product is always `RabbitMQ`, because clients choose their behaviour by product and version. Celery,
-/// for example, raises its prefetch for scheduled tasks in a way that works only if it sees RabbitMQ 3.3 to
-/// 3.x.
+/// Celery raises its prefetch for scheduled tasks in a way that works only if it sees RabbitMQ 3.3 to 3.x.
+pub const DEFAULT_VERSION: &str = "3.13.7";
+
+/// What the server says about itself. Its product is always `RabbitMQ`, because clients choose their
+/// behaviour by product and version.
 #[derive(Clone, Copy, Debug)]
 pub struct Identity<'a> {
     pub version: &'a str,
@@ -57,7 +57,7 @@ pub struct Identity<'a> {
 
 impl Default for Identity<'_> {
     fn default() -> Self {
-        Identity { version: "3.13.7", platform: concat!("Quorate ", env!("CARGO_PKG_VERSION")) }
+        Identity { version: DEFAULT_VERSION, platform: concat!("Quorate ", env!("CARGO_PKG_VERSION")) }
     }
 }
 

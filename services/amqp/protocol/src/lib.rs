@@ -22,6 +22,8 @@ pub use connection::{
     CLOSE_TIMEOUT_MS, Connection, Lookup, MAX_MESSAGE_BYTES, MAX_TRANSACTION_BYTES,
     MAX_TRANSACTION_OPERATIONS,
 };
-pub use handshake::{Credentials, HANDSHAKE_TIMEOUT_MS, Handshake, Identity, Settings, Step};
+pub use handshake::{
+    Credentials, DEFAULT_VERSION, HANDSHAKE_TIMEOUT_MS, Handshake, Identity, Settings, Step,
+};
 pub use multiplexer::{ConnectionKey, Event, Multiplexer};
 pub use rights::Rights;

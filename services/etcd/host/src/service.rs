@@ -39,14 +39,10 @@ const PORT_KINDS: [PortKind; 3] = [PortKind::Clients, PortKind::Http, PortKind::
 
 /// etcd's API alone. `quorate-etcd-admin` adds the console, backups and applications.
 pub const REGISTRATION: Registration = Registration {
-    kind: GroupKind::Keyspace,
-    build: |config, registry| Ok(Box::new(EtcdBuilder { registry, ..EtcdBuilder::new(config, &[])? })),
-    ports: &[],
     apis: crate::apis::APIS,
-    readiness: &[],
-    console: &[],
-    backup: None,
-    resources: None,
+    ..Registration::new(GroupKind::Keyspace, |config, registry| {
+        Ok(Box::new(EtcdBuilder { registry, ..EtcdBuilder::new(config, &[])? }))
+    })
 };
 
 pub struct EtcdBuilder {

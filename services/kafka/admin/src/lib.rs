@@ -14,18 +14,17 @@ use quorate_kv::GroupKind;
 pub use topics::transact;
 
 pub static REGISTRATION: Registration = Registration {
-    kind: GroupKind::Shard,
-    build: |_, _| Ok(Box::new(KafkaBuilder)),
     ports: &[Port {
         flag: "listen-kafka-urls",
         help: "where Kafka's protocol is served; https:// means TLS",
         usual: 9092,
         dev_offset: 8,
+        dev_client: None,
     }],
     apis: routes::APIS,
-    readiness: &[],
     console: console::FILES,
     // A topic spans several shards, so `backup::plan` lists topics instead.
     backup: None,
     resources: Some(&resources::Topics),
+    ..Registration::new(GroupKind::Shard, |_, _| Ok(Box::new(KafkaBuilder)))
 };

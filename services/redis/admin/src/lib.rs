@@ -20,9 +20,6 @@ use quorate_redis_host::RedisBuilder;
 pub use caches::provide;
 
 pub static REGISTRATION: Registration = Registration {
-    kind: GroupKind::Cache,
-    build: |_, _| Ok(Box::new(RedisBuilder)),
-    ports: &[],
     apis: routes::APIS,
     readiness: &[readiness::CACHES],
     console: console::FILES,
@@ -30,4 +27,5 @@ pub static REGISTRATION: Registration = Registration {
         pb::saved_group::Kind::Cache(caches::describe_settings(directory, entry))
     }),
     resources: Some(&resources::Caches),
+    ..Registration::new(GroupKind::Cache, |_, _| Ok(Box::new(RedisBuilder)))
 };

@@ -21,13 +21,12 @@ pub use files::{in_object_store, object_store};
 pub struct BadSetting(String);
 
 pub static REGISTRATION: Registration = Registration {
-    kind: GroupKind::Bucket,
-    build: |config, _| Ok(Box::new(S3Builder::new(config).map_err(BadSetting)?)),
     ports: &[Port {
         flag: "listen-s3-urls",
         help: "where S3 is served; https:// with the certificates for clients",
         usual: 9000,
         dev_offset: 7,
+        dev_client: None,
     }],
     apis: routes::APIS,
     readiness: &[readiness::BLOCKS],
@@ -36,4 +35,7 @@ pub static REGISTRATION: Registration = Registration {
         pb::saved_group::Kind::Bucket(pb::SavedBucket { replicas: entry.settings.replicas })
     }),
     resources: Some(&resources::Buckets),
+    ..Registration::new(GroupKind::Bucket, |config, _| {
+        Ok(Box::new(S3Builder::new(config).map_err(BadSetting)?))
+    })
 };

@@ -7,6 +7,25 @@ use quorate_server::config::{Config, Url};
 
 use super::{DEFAULT_PORT, Dev, HOST};
 
+/// How clients reach a port.
+pub(super) struct Announced {
+    pub protocol: &'static str,
+    pub variable: &'static str,
+    pub url: String,
+    pub examples: String,
+}
+
+/// Returns those ports of a member that their services describe.
+pub(super) fn announced(config: &Config) -> Vec<Announced> {
+    let ports = REGISTRY.ports().filter_map(|port| {
+        let client = port.dev_client.as_ref()?;
+        let url = (client.url)(config.listen_urls(port.flag).first()?);
+        let examples = (client.examples)(&url);
+        Some(Announced { protocol: client.protocol, variable: client.variable, url, examples })
+    });
+    ports.collect()
+}
+
 impl Dev {
     /// Gives the first member each port that it still lacks. If a number is taken, any free one is used.
     pub(super) fn add_registered_ports(&self, first: &mut Config) -> Result<(), String> {

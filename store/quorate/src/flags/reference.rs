@@ -154,9 +154,13 @@ const SECTIONS: [(&str, &[&str]); 14] = [
     ),
 ];
 
+fn registered_flags() -> impl Iterator<Item = &'static str> {
+    REGISTRY.ports().map(|port| port.flag).chain(REGISTRY.flags().map(|flag| flag.name))
+}
+
 fn sections() -> impl Iterator<Item = (&'static str, impl Iterator<Item = &'static Flag>)> {
     let mut sections = Vec::from(SECTIONS.map(|(title, names)| (title, names.to_vec())));
-    sections.insert(2, ("Ports of other protocols", REGISTRY.ports().map(|port| port.flag).collect()));
+    sections.insert(2, ("Other protocols", registered_flags().collect()));
     sections.into_iter().map(|(title, names)| {
         (title, names.into_iter().filter_map(|name| FLAGS.iter().find(|flag| flag.name == name)))
     })
@@ -316,7 +320,7 @@ mod tests {
     #[test]
     fn every_flag_with_an_effect_is_in_one_section() {
         let mut listed: Vec<&str> = SECTIONS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
-        listed.extend(REGISTRY.ports().map(|port| port.flag));
+        listed.extend(registered_flags());
         let mut flags: Vec<&str> =
             FLAGS.iter().filter(|flag| flag.effect == Effect::Honoured).map(|flag| flag.name).collect();
         listed.sort_unstable();

@@ -62,6 +62,10 @@ impl Values {
                 *config.listen_urls_mut(port.flag) = urls;
             }
         }
+        for flag in REGISTRY.flags().filter(|flag| self.get(flag.name) != flag.default) {
+            (flag.check)(self.get(flag.name)).map_err(|why| self.value_error(flag.name, why))?;
+            config.other_flags.insert(flag.name, self.get(flag.name).into());
+        }
         if let Some(folder) = self.path("authority-dir").map(AuthorityFolder) {
             let lifetime = self.duration("certificate-lifetime")?;
             config.use_authority(AuthoritySettings {

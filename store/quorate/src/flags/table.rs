@@ -42,10 +42,11 @@ const DISCOVERY: &str = "list the members in --initial-cluster";
 
 use Kind::{Bool, Duration, Number, OneOf, Signed, Text, Urls};
 
-/// All flags: those of the table, and one for each port that a service registers.
+/// All flags: those of the table, and those of the services and their ports.
 pub(super) static FLAGS: LazyLock<Vec<Flag>> = LazyLock::new(|| {
     let ports = REGISTRY.ports().map(|port| honoured(port.flag, Urls, "", port.help));
-    TABLE.iter().copied().chain(ports).collect()
+    let others = REGISTRY.flags().map(|flag| honoured(flag.name, Text, flag.default, flag.help));
+    TABLE.iter().copied().chain(ports).chain(others).collect()
 });
 
 /// The honoured flags come first, and each category is in etcd's order.

@@ -91,7 +91,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
             "storage",
         ],
     ),
-    ("amqp-admin", &["admin", "amqp-host", "amqp-wire", "api", "config", "kv", "node", "queues"]),
+    ("amqp-admin", &["admin", "amqp-host", "amqp-wire", "api", "budget", "config", "kv", "node", "queues"]),
     ("amqp-ctl", &["api", "backup", "cli", "client"]),
     ("resp", &[]),
     ("table", &["protocol"]),

@@ -107,7 +107,7 @@ fn is_same_origin(request: &Request, origin: &HeaderValue) -> bool {
 fn is_own_service(registry: &Registry, path: &str) -> bool {
     match gateway::method(registry, path) {
         Some(method) => method.service.starts_with(OWN_PACKAGE),
-        None => path.trim_start_matches('/').starts_with(OWN_PACKAGE),
+        None => path.trim_start_matches('/').starts_with(OWN_PACKAGE) || registry.is_http_api(path),
     }
 }
 

@@ -7,6 +7,7 @@
 //! | `/version` | versions, as clients parse them | `Clients`, `Http` |
 //! | `/v3/…` | etcd's services, as JSON: [`gateway`], [`websocket`] | `Clients`, `Http` |
 //! | `/console/…` | a page for operators: [`quorate_admin::console`] | `Clients`, `Http` |
+//! | `/api/…` and others | what a service [registers](quorate_admin::HttpApi) | `Clients`, `Http` |
 //! | gRPC | etcd's services, health checks and reflection | `Clients` |
 //! | anything else | 404, or gRPC's `Unimplemented` | all |
 //!
@@ -99,6 +100,9 @@ fn plain(group: &Arc<KeyspaceReplica>) -> Router {
     }
     if config.has_console() {
         plain = plain.merge(registry.console().routes());
+    }
+    if group.default_keyspace().is_none() {
+        plain = registry.http_apis().fold(plain, |plain, api| plain.merge((api.routes)(&group.cluster)));
     }
     plain.layer(from_fn_with_state(Access::new(config, registry), access::check))
 }

@@ -118,6 +118,9 @@ impl KeyspaceRouter {
     pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
         if let Some(client) = &self.client {
             tenancy::admit(&self.default, client, request)?;
+            if self.default.shared.registry.is_http_api(request.uri().path()) {
+                request.extensions_mut().insert(client.clone());
+            }
         }
         if let Some((name, id)) = &self.own {
             if tenancy::is_for_cluster(&self.default, name, request.uri().path()) {

@@ -7,6 +7,7 @@ use quorate_harness::amqp::{self, Amqp, Login, short};
 use serde_json::json;
 
 use crate::production::application::{App, Kind};
+use crate::production::calls::encode;
 use crate::production::machine::{CLIENT_PORT, Machine};
 use crate::production::{assert_fails, describe};
 
@@ -20,6 +21,7 @@ const WITHOUT_SUBJECT: &str = "access.request basic.qos basic.cancel basic.retur
 pub fn check(machine: &Machine, owner: &App, other: &App) {
     check_logins(machine, owner, other);
     check_user_id(owner, other);
+    check_management_api(machine, owner, other, false);
     let guest = &other.visiting(owner);
     for (rank, privilege) in PRIVILEGES.into_iter().enumerate() {
         machine.ok(&format!("app grant {} {privilege} {}", other.name, owner.resource(Kind::VirtualHost)));
@@ -27,6 +29,7 @@ pub fn check(machine: &Machine, owner: &App, other: &App) {
         check_methods(owner, guest, granted);
         check_transaction(owner, guest, granted);
         check_routes(machine, owner, guest, granted);
+        check_management_api(machine, owner, other, true);
     }
     machine.ok(&format!("app revoke {} {}", other.name, owner.resource(Kind::VirtualHost)));
     check_coverage();
@@ -68,6 +71,36 @@ fn check_user_id(owner: &App, other: &App) {
     assert_fails(publish_as(&other.login), "user_id property");
     assert_eq!(publish_as(&owner.login), Ok(()));
     assert_eq!(owner.amqp().expect("a login").count("signed").expect("a count"), 1);
+}
+
+/// The owner has the queue `signed`.
+fn check_management_api(machine: &Machine, owner: &App, other: &App, is_granted: bool) {
+    let basic = |user: &str, password: &str| {
+        ("Authorization", format!("Basic {}", encode(&format!("{user}:{password}"))))
+    };
+    let send = |line: &str, headers: &[(&str, String)]| machine.port(CLIENT_PORT).http(line, headers, "");
+    let own = basic(&owner.login, &owner.secret);
+    let foreign = [basic(&other.login, &other.secret)];
+    let one = format!("/api/queues/{}/signed", owner.name);
+    for (path, name_is_needed) in
+        [(&*one, true), (one.trim_end_matches("/signed"), true), ("/api/queues", false)]
+    {
+        let get = |headers: &[(&str, String)]| {
+            let (status, text) = send(&format!("GET {path}"), headers);
+            (status, text.contains("signed"))
+        };
+        assert_eq!(get(std::slice::from_ref(&own)), (200, true), "{path}");
+        assert_eq!(
+            get(&foreign),
+            (if is_granted || !name_is_needed { 200 } else { 401 }, is_granted),
+            "{path}"
+        );
+        assert_eq!([get(&[]), get(&[basic(&owner.login, &other.secret)])], [(401, false); 2], "{path}");
+        assert_eq!(get(&[own.clone(), ("Origin", "https://example.com".into())]), (403, false), "{path}");
+    }
+    assert_eq!(send("GET /api/overview", &[]).0, 401);
+    assert_eq!(send("GET /api/overview", &foreign).1.contains(r#""queues":0"#), !is_granted);
+    assert_eq!(send(&format!("DELETE {one}"), &[own]).0, 405);
 }
 
 /// Returns methods for the queue `q` and the exchange `x`, each with the privilege that it needs.

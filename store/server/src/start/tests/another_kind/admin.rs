@@ -19,9 +19,6 @@ const PAGE: &str = r#"export const service = {
 "#;
 
 pub static REGISTRATION: Registration = Registration {
-    kind: GroupKind::Bucket,
-    build: |_, _| Ok(Box::new(RecordsBuilder)),
-    ports: &[],
     apis: &[Api {
         name: "quorate.example.Records",
         dispatch: Some(|service, call| call.unary(|request| extend(service, request))),
@@ -37,7 +34,7 @@ pub static REGISTRATION: Registration = Registration {
     }],
     console: &[File { path: "records/pages.js", source: PAGE }],
     backup: Some(|_, _| pb::saved_group::Kind::Bucket(Default::default())),
-    resources: None,
+    ..Registration::new(GroupKind::Bucket, |_, _| Ok(Box::new(RecordsBuilder)))
 };
 
 const EXTEND: Route = Route::new("Extend", "").write().event(
