@@ -319,11 +319,11 @@ def queues(run: Run) -> None:
     amqp.load_clients()
     options = amqp.Options(queues=run.size(amqp.FULL_QUEUES, 10), backlog=run.size(amqp.FULL_BACKLOG, 1000), warm_up=run.size(10, 1))
 
-    def record(case: str, side: amqp.Side) -> None:
+    def record(case: str, side: amqp.Side, peers: Sequence[str] = ("quorum",)) -> None:
+        """Quorate's figures are recorded once for each of RabbitMQ's types of queues in `peers`."""
         figures = side.measure(case)
-        # Quorate's figures stand beside those of both types of queues.
         is_ours = isinstance(side.servers, brokers.Quorate)
-        for queue_type in ["quorum", "classic"] if is_ours else [side.queue_type]:
+        for queue_type in peers if is_ours else [side.queue_type]:
             run.record(OURS if is_ours else THEIRS, f"{case}-{queue_type}", **figures)
 
     with brokers.Quorate(run.options.program) as ours, brokers.RabbitMQ(run.options.rabbitmq) as theirs:
@@ -337,7 +337,7 @@ def queues(run: Run) -> None:
         ):
             options.seconds = seconds
             for side in amqp.in_turn(compared, len(run.rounds(rounds))):
-                record(case, side)
+                record(case, side, [peer.queue_type for peer in compared[1:]])
     with brokers.Quorate(run.options.program) as ours:
         record("backlog", amqp.Side(options, ours, "classic"))
     with brokers.RabbitMQ(run.options.rabbitmq) as theirs:

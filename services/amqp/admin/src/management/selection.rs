@@ -148,6 +148,20 @@ mod tests {
     }
 
     #[test]
+    fn any_query_gets_consistent_counts_or_a_refusal() {
+        const PIECES: [&str; 11] =
+            ["%", "%FF", "单", "(?u)", "%5Cb", "[^", "|", "*", "&page=1", "&page=4294967295", "&page_size="];
+        let count = PIECES.len();
+        for number in 0..count.pow(3) {
+            let pieces = [1, count, count * count].map(|unit| PIECES[number / unit % count]);
+            let query = format!("use_regex=true&name={}", pieces.concat());
+            if let Ok((names, [.., taken, matching, total])) = chosen(&query) {
+                assert_eq!([taken, matching, total], [names.len() as u64, taken, 5], "{query}");
+            }
+        }
+    }
+
+    #[test]
     fn a_refusal_names_its_cause() {
         for (query, cause) in [
             ("page=0", "page must be"),
