@@ -191,6 +191,8 @@ impl<C: Encode> Sender<C> {
         }
         let number = self.applied + self.in_flight.len() as u64 + 1;
         let entry = Writer::whole(&Entry::Commands { feed: self.id, number, commands });
+        // The log retains the entry, and would keep the spare room of the encoder's buffer with it.
+        let entry = if command_bytes <= MAX_ENTRY_BYTES { Bytes::copy_from_slice(&entry) } else { entry };
         Some(InFlight { entry, command_bytes })
     }
 }

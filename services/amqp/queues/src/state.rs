@@ -8,7 +8,7 @@
 //! | [`records`], [`keys`] | what is stored, and under which keys |
 //! | [`topology`] | exchanges, queues, bindings and default arguments |
 //! | [`clients`] | connections, channels and consumers |
-//! | [`lists`], [`messages`] | references to messages, and the messages |
+//! | [`lists`], [`pages`], [`messages`] | references to messages, and the messages |
 //! | [`arrivals`], [`timers`] | when messages have arrived, and what must happen at which time |
 //! | [`ages`] | for how long messages have waited |
 //! | [`letters`] | the dead letters that are yet to be routed |
@@ -26,6 +26,7 @@ mod keys;
 mod letters;
 mod lists;
 mod messages;
+mod pages;
 mod records;
 mod restore;
 mod room;

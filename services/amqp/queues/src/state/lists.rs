@@ -19,10 +19,9 @@ use quorate_protocol::codec::Writer;
 use quorate_protocol::layout;
 
 use super::keys;
+use super::pages::{Pages, page_of};
 use super::records::{ConsumerId, ListId, QueueId, Records, Writes};
 use crate::output::MessageId;
-
-const PAGE_POSITIONS: u64 = 64;
 
 /// The bits of a position above these hold the inverted priority, so that higher priorities come first.
 const PLACE_BITS: u32 = 56;
@@ -55,7 +54,7 @@ layout!(struct List { last_position, is_orphan });
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Items {
-    references: BTreeMap<u64, Reference>,
+    references: Pages<Reference>,
     body_bytes: u64,
 }
 
@@ -79,7 +78,7 @@ impl Lists {
     }
 
     pub fn count(&self, list: ListId) -> usize {
-        self.items.get(&list).map_or(0, |items| items.references.len())
+        self.items.get(&list).map_or(0, |items| items.references.count())
     }
 
     pub fn body_bytes(&self, list: ListId) -> u64 {
@@ -87,24 +86,25 @@ impl Lists {
     }
 
     pub fn first(&self, list: ListId) -> Option<&Reference> {
-        self.items.get(&list)?.references.values().next()
+        self.iter(list).next()
     }
 
     /// Returns the earliest message of a queue's list, whatever its priority.
     pub fn oldest(&self, list: ListId) -> Option<MessageId> {
         let references = &self.items.get(&list)?.references;
-        let of_next_priority = |(position, _): &(&u64, _)| {
-            references.range((**position | ((1 << PLACE_BITS) - 1)).checked_add(1)?..).next()
+        let of_next_priority = |(position, _): &&(u64, _)| {
+            references.first_from((position | ((1 << PLACE_BITS) - 1)).checked_add(1)?)
         };
-        core::iter::successors(references.first_key_value(), of_next_priority).map(|(_, it)| it.message).min()
+        core::iter::successors(references.first_from(0), of_next_priority).map(|(_, it)| it.message).min()
     }
 
     pub fn iter(&self, list: ListId) -> impl Iterator<Item = &Reference> {
-        self.items.get(&list).into_iter().flat_map(|items| items.references.values())
+        self.items.get(&list).into_iter().flat_map(|items| items.references.iter()).map(|(_, it)| it)
     }
 
     pub fn has(&self, list: ListId, position: u64) -> bool {
-        self.items.get(&list).is_some_and(|items| items.references.contains_key(&position))
+        let first = self.items.get(&list).and_then(|items| items.references.first_from(position));
+        first.is_some_and(|(first, _)| *first == position)
     }
 
     pub fn create(&mut self, list: ListId) {
@@ -134,20 +134,19 @@ impl Lists {
         items.references.insert(position, reference);
         items.body_bytes += u64::from(reference.body_bytes);
         self.references += 1;
-        self.changed_pages.insert((list, position / PAGE_POSITIONS));
+        self.changed_pages.insert((list, page_of(position)));
     }
 
     /// Removes the first reference within these positions, and returns it with its position.
     pub fn take(&mut self, list: ListId, positions: RangeInclusive<u64>) -> Option<(u64, Reference)> {
         let items = self.items.get_mut(&list)?;
-        let position = *items.references.range(positions).next()?.0;
-        let reference = items.references.remove(&position)?;
+        let (position, reference) = items.references.take(positions)?;
         items.body_bytes -= u64::from(reference.body_bytes);
-        if items.references.is_empty() {
+        if items.references.count() == 0 {
             self.items.remove(&list);
         }
         self.references -= 1;
-        self.changed_pages.insert((list, position / PAGE_POSITIONS));
+        self.changed_pages.insert((list, page_of(position)));
         Some((position, reference))
     }
 
@@ -196,9 +195,8 @@ impl Lists {
     pub fn flush(&mut self, writes: &mut Writes) {
         self.lists.flush(keys::LIST, writes);
         for (list, number) in core::mem::take(&mut self.changed_pages) {
-            let positions = number * PAGE_POSITIONS..=number * PAGE_POSITIONS + (PAGE_POSITIONS - 1);
-            let page: Vec<_> =
-                self.items.get(&list).map_or(Vec::new(), |items| items.references.range(positions).collect());
+            let page =
+                Vec::from_iter(self.items.get(&list).into_iter().flat_map(|it| it.references.page(number)));
             writes.push((
                 keys::of(keys::PAGE, &[list.0, number]),
                 (!page.is_empty()).then(|| Writer::whole(&page)),
