@@ -165,8 +165,10 @@ ROWS = {
         Row("lone-quorum.p50", "… p50, ms"),
         Row("declare-quorum.seconds", "declaring 1,000 queues, s"),
         Row("idle-quorum.memory", "memory of an idle member, MB"),
-        Row("backlog-quorum.memory", "memory of a member while a million messages wait, MB"),
-        Row("backlog-quorum.peak", "… its peak, MB"),
+    ],
+    "backlog": [
+        Row("backlog.memory", "memory of a member while a million messages wait, MB"),
+        Row("backlog.peak", "… its peak, MB"),
     ],
     "mirror": [
         Row("links.seconds", "16 downloads of 8 MiB over links of 100 Mbit/s, s", is_in_readme=True),
@@ -181,6 +183,7 @@ ROWS = {
 # The sections in each plot.
 PLOTS = {
     "etcd": ["etcd"],
+    "queues": ["queues", "backlog"],
     "kubernetes": ["updates", "watches", "lists"],
-    **{name: [name] for name in ("scale", "members", "s3", "kafka", "cache", "queues", "mirror", "recovery")},
+    **{name: [name] for name in ("scale", "members", "s3", "kafka", "cache", "mirror", "recovery")},
 }

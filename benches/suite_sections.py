@@ -317,9 +317,9 @@ def caches(run: Run) -> None:
 
 def queues(run: Run) -> None:
     amqp.load_clients()
-    options = amqp.Options(queues=run.size(amqp.FULL_QUEUES, 10), backlog=run.size(amqp.FULL_BACKLOG, 1000), warm_up=run.size(10, 1))
+    options = amqp.Options(queues=run.size(amqp.FULL_QUEUES, 10), warm_up=run.size(10, 1))
 
-    def record(case: str, side: amqp.Side, peers: Sequence[str] = ("quorum",)) -> None:
+    def record(case: str, side: amqp.Side, peers: Sequence[str]) -> None:
         """Quorate's figures are recorded once for each of RabbitMQ's types of queues in `peers`."""
         figures = side.measure(case)
         is_ours = isinstance(side.servers, brokers.Quorate)
@@ -338,10 +338,15 @@ def queues(run: Run) -> None:
             options.seconds = seconds
             for side in amqp.in_turn(compared, len(run.rounds(rounds))):
                 record(case, side, [peer.queue_type for peer in compared[1:]])
+
+
+def backlog(run: Run) -> None:
+    amqp.load_clients()
+    options = amqp.Options(backlog=run.size(amqp.FULL_BACKLOG, 1000))
     with brokers.Quorate(run.options.program) as ours:
-        record("backlog", amqp.Side(options, ours, "classic"))
+        run.record(OURS, "backlog", **amqp.Side(options, ours, "classic").measure("backlog"))
     with brokers.RabbitMQ(run.options.rabbitmq) as theirs:
-        record("backlog", amqp.Side(options, theirs, "quorum"))
+        run.record(THEIRS, "backlog", **amqp.Side(options, theirs, "quorum").measure("backlog"))
 
 
 def mirrors(run: Run) -> None:
@@ -396,8 +401,9 @@ SECTIONS = {
     "members": Section(cluster_sizes, None, 360),
     "mirror": Section(mirrors, "nginx", 65),
     "recovery": Section(failures, "etcd", 25),
+    "backlog": Section(backlog, "RabbitMQ", 200),
     "kafka": Section(topics, "Kafka", 810, 90, disk_gb=35),
-    "queues": Section(queues, "RabbitMQ", 1100, 130),
+    "queues": Section(queues, "RabbitMQ", 870, 130),
     "etcd": Section(puts_and_reads, "etcd", 280, 65),
     "updates": Section(updates, "etcd", 200, 65),
     "cache": Section(caches, "Valkey", 240, 60),
