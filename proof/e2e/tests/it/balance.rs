@@ -119,38 +119,44 @@ mod long {
         led.filter(|(name, leader)| name != "default" && *leader != 0).collect()
     }
 
-    #[test]
-    fn six_busy_keyspaces_among_sixty_get_six_leaders() {
-        let cluster = &Cluster::start(setup(6).with_stable_leader());
-        (0..60).for_each(|number| _ = json(cluster, &format!("keyspace create k{number}")));
-        wait_until!(leaders(cluster).len() == 60, TIMEOUT, "{:?}", leaders(cluster));
-        let mut busy = Vec::from_iter(leaders(cluster));
-        busy.sort_by_key(|(_, leader)| *leader);
-        busy.truncate(6);
-        let count = || {
-            let leaders = leaders(cluster);
-            BTreeSet::from_iter(busy.iter().filter_map(|(name, _)| leaders.get(name))).len()
-        };
-        assert!(count() <= 2);
-        let began = Instant::now();
-        let is_spread = AtomicBool::new(false);
-        let goes_on = || !is_spread.load(Ordering::Relaxed) && began.elapsed() < 7 * TIMEOUT;
-        std::thread::scope(|scope| {
-            for (at, (name, _)) in busy.iter().enumerate() {
-                let line = ["bench", "put", "--duration=10", "--warmup=0", "--clients=1", "--keyspace", name];
-                scope.spawn(move || {
-                    while goes_on() {
-                        cluster.run(&[at], &line);
-                    }
-                });
-            }
-            while goes_on() {
-                sleep(Duration::from_secs(3));
-                is_spread.store(count() == 6, Ordering::Relaxed);
-            }
-        });
-        println!("after {:?}: {}", began.elapsed(), cluster.ok(0, &["events"]));
-        assert!(is_spread.into_inner(), "{busy:?}: {:?}", leaders(cluster));
-        await_event(cluster, "because a member is busier than the others");
+    /// Leaders below a fiftieth of a core are not balanced, and other tests can leave them less than that.
+    mod exclusive {
+        use super::*;
+
+        #[test]
+        fn six_busy_keyspaces_among_sixty_get_six_leaders() {
+            let cluster = &Cluster::start(setup(6).with_stable_leader());
+            (0..60).for_each(|number| _ = json(cluster, &format!("keyspace create k{number}")));
+            wait_until!(leaders(cluster).len() == 60, TIMEOUT, "{:?}", leaders(cluster));
+            let mut busy = Vec::from_iter(leaders(cluster));
+            busy.sort_by_key(|(_, leader)| *leader);
+            busy.truncate(6);
+            let count = || {
+                let leaders = leaders(cluster);
+                BTreeSet::from_iter(busy.iter().filter_map(|(name, _)| leaders.get(name))).len()
+            };
+            assert!(count() <= 2);
+            let began = Instant::now();
+            let is_spread = AtomicBool::new(false);
+            let goes_on = || !is_spread.load(Ordering::Relaxed) && began.elapsed() < 7 * TIMEOUT;
+            std::thread::scope(|scope| {
+                for (at, (name, _)) in busy.iter().enumerate() {
+                    let line =
+                        ["bench", "put", "--duration=10", "--warmup=0", "--clients=1", "--keyspace", name];
+                    scope.spawn(move || {
+                        while goes_on() {
+                            cluster.run(&[at], &line);
+                        }
+                    });
+                }
+                while goes_on() {
+                    sleep(Duration::from_secs(3));
+                    is_spread.store(count() == 6, Ordering::Relaxed);
+                }
+            });
+            println!("after {:?}: {}", began.elapsed(), cluster.ok(0, &["events"]));
+            assert!(is_spread.into_inner(), "{busy:?}: {:?}", leaders(cluster));
+            await_event(cluster, "because a member is busier than the others");
+        }
     }
 }

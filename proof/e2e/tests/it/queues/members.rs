@@ -111,6 +111,8 @@ mod long {
         let [behind, other] = others(leader(&cluster));
         let mut client = connect(&cluster, other);
         cluster.kill(behind);
+        // That member may have led the default keyspace, which `await_checkpoint` writes to.
+        cluster.await_write(&others(behind));
         fill(&mut client, "kept", &["held", "ready"]);
         let tag = client.get("kept").expect("an answer").expect("a message").tag;
         client.declare("filler").expect("a queue");
