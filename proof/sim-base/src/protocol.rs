@@ -74,13 +74,13 @@ impl Protocol {
     }
 
     /// Returns true if the world has an object store.
-    pub fn has_files(self) -> bool {
+    pub const fn has_files(self) -> bool {
         matches!(self, Protocol::Files | Protocol::Topics)
     }
 
     /// Returns true if the world runs a service on top of a protocol. Such a world cannot be run
     /// interactively, and is not a part of the lab in the browser.
-    pub fn is_service(self) -> bool {
+    pub const fn is_service(self) -> bool {
         self.has_files()
             || matches!(self, Protocol::Caches | Protocol::Mirror | Protocol::Shards | Protocol::Queues)
     }

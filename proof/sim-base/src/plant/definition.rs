@@ -1,5 +1,7 @@
 //! The macro that turns the table of planted bugs into an enum.
 
+use crate::protocol::Protocol;
+
 /// Defines the enum of all bugs. Each has a name for `--plant`, the protocols that can have it, the source of
 /// the rule that it breaks, and its effect.
 macro_rules! bugs {
@@ -14,7 +16,12 @@ macro_rules! bugs {
 
             pub(super) fn row(self) -> (&'static str, &'static [Protocol], &'static str, &'static str) {
                 match self {
-                    $(Plant::$bug => ($name, $protocols, $origin, $breaks),)*
+                    $(Plant::$bug => const {
+                        match $crate::plant::definition::is_described($protocols) {
+                            true => ($name, $protocols, $origin, $breaks),
+                            false => ($name, $protocols, "", ""),
+                        }
+                    },)*
                 }
             }
         }
@@ -22,3 +29,9 @@ macro_rules! bugs {
 }
 
 pub(super) use bugs;
+
+/// Returns true if this build contains the descriptions of the bugs of `protocols`. The lab in the browser
+/// cannot run a service, so the bugs of services do not add to its download.
+pub(super) const fn is_described(protocols: &[Protocol]) -> bool {
+    !(cfg!(target_arch = "wasm32") && protocols[0].is_service())
+}
