@@ -8,6 +8,10 @@ use alloc::collections::{BTreeMap, VecDeque};
 /// Shorter rounds would make each entry rewrite the records of many connections.
 const ROUND_BYTES: u64 = 64 << 10;
 
+/// A larger command counts as this much. Otherwise the next one of its connection, and with that every new
+/// connection, would wait until each busy connection has sent as much.
+const MAX_CHARGED_BYTES: usize = 1 << 20;
+
 #[derive(Debug)]
 pub struct FairQueue<C> {
     /// The commands with their sizes. Only rounds that have any are here.
@@ -35,7 +39,7 @@ impl<C> FairQueue<C> {
     pub fn push(&mut self, connection: u64, command: C, bytes: usize) {
         let end = self.ends.entry(connection).or_insert(self.current * ROUND_BYTES);
         self.rounds.entry(*end / ROUND_BYTES).or_default().push_back((command, bytes));
-        *end += bytes as u64;
+        *end += bytes.min(MAX_CHARGED_BYTES) as u64;
     }
 
     /// Offers the size of the next command to `fits`. If that accepts it, removes the command, and returns it
@@ -75,5 +79,28 @@ mod tests {
             }
         }
         assert_eq!(served, 100);
+    }
+
+    #[test]
+    fn a_new_connection_does_not_wait_until_busy_ones_have_sent_as_much_as_a_large_command() {
+        const LARGE: u64 = 10;
+        const NEW: u64 = 11;
+        let mut queue = FairQueue::default();
+        (0..LARGE).for_each(|busy| queue.push(busy, busy, 1 << 10));
+        [16 << 20, 1].into_iter().for_each(|bytes| queue.push(LARGE, LARGE, bytes));
+        queue.start_last(NEW);
+        queue.push(NEW, NEW, 1);
+        let mut passed_bytes = 0;
+        loop {
+            match queue.pop_if(|_| true).expect("a command") {
+                (NEW, _) => break,
+                (LARGE, _) => {}
+                (busy, bytes) => {
+                    passed_bytes += bytes;
+                    queue.push(busy, busy, bytes);
+                }
+            }
+        }
+        assert!(passed_bytes <= LARGE as usize * (2 << 20), "{passed_bytes}");
     }
 }

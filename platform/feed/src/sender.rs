@@ -88,8 +88,8 @@ impl<C: Encode> Sender<C> {
     }
 
     /// Must directly precede a connection's first [`push`](Self::push), whose command then passes no other.
-    /// So a client that reconnects finds its former connection ended, and short connections neither starve
-    /// the others nor add to their backlog without bound.
+    /// So the group receives the end of a client's former connection before the new one, and short
+    /// connections neither starve the others nor add to their backlog without bound.
     pub fn begin_connection(&mut self, connection: u64) {
         self.waiting.start_last(connection);
     }

@@ -53,6 +53,10 @@ impl<T> Pages<T> {
         match page.get_mut(at).filter(|(other, _)| *other == position) {
             Some(present) => present.1 = item,
             None => {
+                // Priorities share the positions, so many pages have few items. `VecDeque` would allocate 4.
+                if page.len() == page.capacity() {
+                    page.reserve_exact(page.len().max(1));
+                }
                 page.insert(at, (position, item));
                 self.count += 1;
             }
@@ -79,6 +83,13 @@ mod tests {
     use quorate_protocol::Random;
 
     use super::*;
+
+    #[test]
+    fn a_page_with_one_item_has_room_for_one() {
+        let mut pages = Pages::default();
+        (0..10).for_each(|page| pages.insert(page * PAGE_POSITIONS, page));
+        assert!(pages.pages.values().all(|page| page.capacity() == 1));
+    }
 
     #[test]
     fn pages_behave_like_a_map_and_keep_little_spare_room() {
