@@ -3,11 +3,12 @@
 //! A packed item is a varint (the length of the name, and a bit each for whether order and data follow), the
 //! name, the order in 8 bytes, and the data after its length. This form exists only in memory.
 
+use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::tree::Tree;
-use crate::wire::{Wire, stored};
+use crate::wire::{stored, varint_bytes, varint_len};
 
 const HAS_ORDER: usize = 1;
 const HAS_DATA: usize = 2;
@@ -33,20 +34,46 @@ impl<'a> Item<'a> {
         (self.order, self.name)
     }
 
-    pub fn pack(self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.name.len() + self.data.len() + 20);
+    fn header(self) -> usize {
         let order = if self.order == 0 { 0 } else { HAS_ORDER };
         let data = if self.data.is_empty() { 0 } else { HAS_DATA };
-        (self.name.len() << 2 | order | data).put(&mut out);
-        out.extend_from_slice(self.name);
-        if order != 0 {
-            out.extend(self.order.to_le_bytes());
+        self.name.len() << 2 | order | data
+    }
+
+    pub fn packed_len(self) -> usize {
+        let order = if self.order == 0 { 0 } else { size_of::<u64>() };
+        let data = if self.data.is_empty() { 0 } else { varint_len(self.data.len()) + self.data.len() };
+        varint_len(self.header()) + self.name.len() + order + data
+    }
+
+    /// Writes the item to the beginning of `out`, which must have room for it.
+    pub fn pack_into(self, mut out: &mut [u8]) {
+        write_varint(self.header(), &mut out);
+        write(self.name, &mut out);
+        if self.order != 0 {
+            write(&self.order.to_le_bytes(), &mut out);
         }
-        if data != 0 {
-            self.data.put(&mut out);
+        if !self.data.is_empty() {
+            write_varint(self.data.len(), &mut out);
+            write(self.data, &mut out);
         }
+    }
+
+    pub fn pack(self) -> Vec<u8> {
+        let mut out = vec![0; self.packed_len()];
+        self.pack_into(&mut out);
         out
     }
+}
+
+#[inline]
+fn write(bytes: &[u8], out: &mut &mut [u8]) {
+    out.split_off_mut(..bytes.len()).expect("there is room for the item").copy_from_slice(bytes);
+}
+
+#[inline]
+fn write_varint(number: usize, out: &mut &mut [u8]) {
+    varint_bytes(number as u64, |byte| write(&[byte], out));
 }
 
 /// Packed items, one after the other.
@@ -78,7 +105,7 @@ impl Run<'_> {
 impl<'a> Iterator for Run<'a> {
     type Item = Item<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Item<'a>> {
         self.len = self.len.checked_sub(1)?;
         let header: usize = stored(&mut self.bytes);
@@ -136,7 +163,7 @@ impl<'a> Items<'a> {
     pub fn partition_point(self, is_before: &mut dyn FnMut(Item<'a>) -> bool) -> usize {
         let (skipped, run) = match self {
             Items::Packed(run) => (0, run),
-            Items::Tree(tree) => tree.descend(|child| child.first().is_some_and(&mut *is_before)),
+            Items::Tree(tree) => tree.last_leaf_with(is_before),
         };
         skipped + run.take_while(|item| is_before(*item)).count()
     }

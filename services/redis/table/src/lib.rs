@@ -1,6 +1,6 @@
 //! The keys and values of a cache, and the mutations that change them.
 //!
-//! The leader changes its [`Table`] by [`Edit`]s. The table logs them, and keeps before-images until they are
+//! The leader changes its [`Table`] by [`Edit`]s. The table logs them, and can undo them until they are
 //! committed, so that no command needs an inverse. Followers replay the log. A rewrite mixes copies of all
 //! keys into it, from which a new table can be loaded.
 //!

@@ -171,7 +171,7 @@ macro_rules! edit_format {
                 }
             }
 
-            fn take_fields(tag: u8, input: &mut &'a [u8]) -> Result<Self, Malformed> {
+            pub(crate) fn take_fields(tag: u8, input: &mut &'a [u8]) -> Result<Self, Malformed> {
                 match tag {
                     $($tag => {
                         $(let $only = Wire::take(input)?;)?

@@ -2,6 +2,7 @@
 
 pub(crate) mod eviction;
 pub(crate) mod export;
+mod inverses;
 mod replay;
 pub(crate) mod rewrite;
 mod shard;
@@ -24,7 +25,8 @@ use crate::{BatchWriter, Db, Entry, Garbage, SYSTEM, SlotSet};
 /// Methods that take a database panic if it is above [`SYSTEM`].
 pub struct Table {
     seed: Seed,
-    databases: [Database; SYSTEM as usize + 1],
+    /// These are boxed, because each script moves the table twice.
+    databases: Box<[Database; SYSTEM as usize + 1]>,
     clock: eviction::Clock,
     history: undo::History,
     garbage: Garbage,
@@ -71,7 +73,7 @@ impl Table {
     pub fn new(seed: [u64; 2]) -> Self {
         Table {
             seed: Seed(seed),
-            databases: core::array::from_fn(|_| Database::new(Seed(seed))),
+            databases: Box::new(core::array::from_fn(|_| Database::new(Seed(seed)))),
             clock: eviction::Clock::default(),
             history: undo::History::default(),
             garbage: Garbage::default(),
@@ -210,7 +212,7 @@ impl Table {
     /// Returns at most `max` keys that expire before `now_ms`, for the caller to delete.
     pub fn expired(&mut self, now_ms: u64, max: usize) -> Vec<(Db, Vec<u8>)> {
         let mut keys = Vec::new();
-        for (db, Database { deadlines, slots, .. }) in (0..).zip(&mut self.databases) {
+        for (db, Database { deadlines, slots, .. }) in (0..).zip(&mut *self.databases) {
             for deadline in deadlines.range(..(now_ms, 0)).take(max - keys.len()) {
                 keys.extend(slots.with_deadline(*deadline).map(|record| (db, record.key().to_vec())));
             }

@@ -17,6 +17,15 @@ pub(crate) fn varint_len(number: usize) -> usize {
     (number | 1).ilog2() as usize / 7 + 1
 }
 
+#[inline]
+pub(crate) fn varint_bytes(mut number: u64, mut emit: impl FnMut(u8)) {
+    while number >= 0x80 {
+        emit(number as u8 | 0x80);
+        number >>= 7;
+    }
+    emit(number as u8);
+}
+
 impl Wire<'_> for u8 {
     fn put(self, out: &mut Vec<u8>) {
         out.push(self);
@@ -29,12 +38,8 @@ impl Wire<'_> for u8 {
 }
 
 impl Wire<'_> for u64 {
-    fn put(mut self, out: &mut Vec<u8>) {
-        while self >= 0x80 {
-            out.push(self as u8 | 0x80);
-            self >>= 7;
-        }
-        out.push(self as u8);
+    fn put(self, out: &mut Vec<u8>) {
+        varint_bytes(self, |byte| out.push(byte));
     }
 
     #[inline]

@@ -1,7 +1,8 @@
 //! Before-images: savepoints, rollback and commit.
 //!
 //! The positions to which the table may have to return divide its history into *intervals*. A key needs one
-//! before-image for each interval in which it changes.
+//! before-image for each interval in which it changes. Small edits of a large collection keep their
+//! [`Inverses`] instead, until one of them needs a before-image.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -10,12 +11,14 @@ use core::fmt;
 
 use hashbrown::HashTable;
 
+use super::inverses::Inverses;
 use super::write::Key;
 use crate::database::Database;
 use crate::record::Record;
-use crate::{Db, Table, Value};
+use crate::{Db, Edit, Table, Value, value};
 
 const CHANGE_SLOTS: usize = 4096;
+const SHARING_SLOTS: usize = 32;
 /// The room for before-images that an idle table keeps.
 const IDLE_IMAGES: usize = 1024;
 /// A value smaller than this is freed at once.
@@ -26,6 +29,7 @@ pub(super) const PATH_BYTES: usize = 4096;
 pub(super) enum Image {
     Record { db: Db, hash: u64, record: Record },
     Absent { db: Db, hash: u64, key: Box<[u8]> },
+    Inverses { db: Db, hash: u64, inverses: Inverses },
     Database(Db, Box<Database>),
     Swap(Db, Db),
 }
@@ -35,6 +39,9 @@ impl Image {
         match self {
             Image::Record { db, hash, record } => Some(Key { db: *db, hash: *hash, name: record.key() }),
             Image::Absent { db, hash, key } => Some(Key { db: *db, hash: *hash, name: key }),
+            Image::Inverses { db, hash, inverses } => {
+                Some(Key { db: *db, hash: *hash, name: inverses.key() })
+            }
             Image::Database(..) | Image::Swap(..) => None,
         }
     }
@@ -77,9 +84,12 @@ pub(super) struct History {
     committed: u64,
     undos: VecDeque<Undo>,
     memory: usize,
-    /// Finds the before-images of the current interval by their keys. They are the last ones in `undos`, and
-    /// are numbered from 0.
+    /// Finds each key's last undo in the current interval. The interval's undos are the last `interval_len`
+    /// ones, and are numbered from 0.
     interval: HashTable<usize>,
+    interval_len: usize,
+    /// Among the keys that hash to each slot, the position of the last before-image that shares tree nodes.
+    shared_at: [u64; SHARING_SLOTS],
     /// The position of the last change among the keys that hash to each slot.
     changes: Vec<u64>,
     /// The position of the last flush or swap.
@@ -93,6 +103,7 @@ fn change_slot(db: Db, hash: u64) -> usize {
 impl History {
     pub fn begin_interval(&mut self) {
         self.interval.clear();
+        self.interval_len = 0;
         if self.interval.capacity() > IDLE_IMAGES {
             self.interval = HashTable::new();
         }
@@ -111,19 +122,55 @@ impl History {
         position.max(self.all_changed_at).min(self.position)
     }
 
-    /// Returns the index of the key's before-image in the current interval.
-    pub fn find(&self, key: Key<'_>) -> Option<usize> {
-        let first = self.undos.len() - self.interval.len();
+    fn last_undo(&self, key: Key<'_>) -> Option<usize> {
+        let first = self.undos.len() - self.interval_len;
         self.interval
             .find(key.hash, |at| self.undos[first + at].image.key() == Some(key))
             .map(|at| first + at)
     }
 
+    /// Returns the index of the key's before-image in the current interval.
+    pub fn find(&self, key: Key<'_>) -> Option<usize> {
+        self.last_undo(key).filter(|index| !matches!(self.undos[*index].image, Image::Inverses { .. }))
+    }
+
+    /// Keeps the inverse of an edit that is about to be applied, and returns false if that is not possible.
+    /// The key must have no before-image in this interval. The edit copies about `copied` bytes if an earlier
+    /// one shares its nodes.
+    pub fn keep_inverse(&mut self, key: Key<'_>, record: &Record, edit: Edit<'_>, copied: usize) -> bool {
+        if !Inverses::suit(record) {
+            return false;
+        }
+        let index = self.last_undo(key).unwrap_or_else(|| {
+            let inverses = Inverses::new(key.name);
+            let memory = inverses.memory();
+            self.push(Image::Inverses { db: key.db, hash: key.hash, inverses }, memory);
+            self.undos.len() - 1
+        });
+        let Undo { memory, image: Image::Inverses { inverses, .. }, .. } = &mut self.undos[index] else {
+            return false;
+        };
+        let before = inverses.memory();
+        let is_kept = inverses.add(record, edit);
+        let mut bytes = inverses.memory() - before;
+        if is_kept && self.shared_at[key.hash as usize % SHARING_SLOTS] > self.committed {
+            bytes += (PATH_BYTES + copied).min(record.memory().saturating_sub(*memory));
+        }
+        *memory += bytes;
+        self.memory += bytes;
+        is_kept
+    }
+
     pub fn push(&mut self, image: Image, memory: usize) {
+        if let Image::Record { hash, record: Record::Large(_), .. } = image {
+            self.shared_at[hash as usize % SHARING_SLOTS] = self.position;
+        }
         if let Some(key) = image.key() {
-            let first = self.undos.len() - self.interval.len();
-            let hash_of = |at: &usize| self.undos[first + at].image.key().map_or(0, |key| key.hash);
-            self.interval.insert_unique(key.hash, self.interval.len(), hash_of);
+            let first = self.undos.len() - self.interval_len;
+            let key_of = |at: &usize| self.undos[first + at].image.key();
+            let hash_of = |at: &usize| key_of(at).map_or(0, |key| key.hash);
+            self.interval.entry(key.hash, |at| key_of(at) == Some(key), hash_of).insert(self.interval_len);
+            self.interval_len += 1;
         } else {
             // After a flush or a swap, the same names stand for other keys.
             self.all_changed_at = self.position;
@@ -168,7 +215,8 @@ impl Table {
         Savepoint { position: self.position(), log_len: self.log.len(), export }
     }
 
-    /// Restores the contents, the position and the log.
+    /// Restores the contents, the position and the log. The items of a large value may lie in other nodes
+    /// than before, so its memory may differ slightly.
     pub fn roll_back(&mut self, savepoint: Savepoint) {
         while let Some(undo) = self.history.undos.pop_back_if(|undo| undo.position > savepoint.position) {
             self.history.memory -= undo.memory;
@@ -185,6 +233,13 @@ impl Table {
         let (db, hash, newer) = match image {
             Image::Record { db, hash, record } => (db, hash, self.db_mut(db).insert(hash, record)),
             Image::Absent { db, hash, key } => (db, hash, self.db_mut(db).remove(hash, &key)),
+            Image::Inverses { db, hash, inverses } => {
+                let seed = self.seed;
+                let undo =
+                    |record: &mut Record| inverses.edits().for_each(|edit| value::apply(record, edit, seed));
+                self.db_mut(db).update(hash, inverses.key(), undo);
+                return;
+            }
             Image::Database(db, database) => return *self.db_mut(db) = *database,
             Image::Swap(a, b) => return self.databases.swap(a.into(), b.into()),
         };

@@ -171,7 +171,7 @@ impl Table {
         let saved = self.history.find(key);
         let freed = self.databases[usize::from(key.db)].update(key.hash, key.name, |record| {
             let keep = match role {
-                Role::Leader => saved.is_none(),
+                Role::Leader => saved.is_none() && !self.history.keep_inverse(key, record, edit, copied),
                 Role::Follower => removes_many(edit),
             };
             old = keep.then(|| record.clone());
@@ -185,9 +185,9 @@ impl Table {
         if let Some(old) = old {
             let memory = (unshared_memory(&old) + copied + freed + overwritten).min(old.memory());
             self.retire(key, Some(old), memory, role);
-        } else if let Some(index) = saved {
+        } else if role == Role::Leader {
             self.history.mark(key);
-            self.history.charge(index, freed + overwritten, copied);
+            saved.inspect(|index| self.history.charge(*index, freed + overwritten, copied));
         }
         Some(())
     }

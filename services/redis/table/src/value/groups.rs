@@ -151,7 +151,7 @@ impl Groups {
 
     fn new_number(&mut self, name: &[u8]) -> u64 {
         self.last_number += 1;
-        self.names.push(Item { order: self.last_number, name: &[], data: name }, 1);
+        self.names.push(Item { order: self.last_number, name: &[], data: name });
         self.last_number
     }
 

@@ -49,7 +49,7 @@ pub(super) fn apply(record: &mut Record, edit: Edit<'_>) {
         && (run.len - range.len() >= PACKED_ELEMENTS || run.bytes.len() + element.len() > PACKED_BYTES)
     {
         let mut tree = Tree::default();
-        run.for_each(|item| tree.push(item, 1));
+        run.for_each(|item| tree.push(item));
         record.unpack(Body::List(tree));
     }
     match record.body_mut() {

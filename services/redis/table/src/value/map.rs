@@ -5,7 +5,7 @@
 
 use crate::Sequence;
 use crate::hashing::Seed;
-use crate::items::{Item, Items, Run};
+use crate::items::{Items, Run};
 use crate::tree::Tree;
 
 #[derive(Clone, Debug)]
@@ -20,11 +20,16 @@ impl LargeMap {
     }
 
     pub fn get(&self, name: &[u8]) -> Option<&[u8]> {
-        self.tree.search(self.seed.cursor(name), name).1.map(|item| item.data)
+        self.tree.get(self.seed.cursor(name), name).map(|item| item.data)
     }
 
     pub fn set(&mut self, name: &[u8], data: &[u8]) {
-        self.tree.set(Item { order: self.seed.cursor(name), name, data });
+        self.replace(name, Some(data), &mut |_| {});
+    }
+
+    /// Sets or removes an entry, and calls `on_old` with its former data.
+    pub fn replace(&mut self, name: &[u8], data: Option<&[u8]>, on_old: &mut dyn FnMut(&[u8])) {
+        self.tree.replace(self.seed.cursor(name), name, data, on_old);
     }
 
     /// Estimates the size of the edits that rebuild the map.

@@ -106,10 +106,8 @@ pub(super) fn set(record: &mut Record, member: &[u8], score: f64, seed: Seed) {
 }
 
 fn set_large(scores: &mut LargeMap, ranks: &mut Tree, item: Item<'_>) {
-    if let Some(old) = scores.get(item.name) {
-        ranks.remove(stored_order(old), item.name);
-    }
-    scores.set(item.name, &item.order.to_le_bytes());
+    let order = &item.order.to_le_bytes();
+    scores.replace(item.name, Some(order), &mut |old| _ = ranks.remove(stored_order(old), item.name));
     ranks.set(item);
 }
 
@@ -117,10 +115,7 @@ pub(super) fn remove(record: &mut Record, member: &[u8]) {
     let Some(Body::SortedSet { scores, ranks }) = record.body_mut() else {
         return map_edits::remove(record, member);
     };
-    if let Some(old) = scores.get(member) {
-        ranks.remove(stored_order(old), member);
-        scores.remove(member);
-    }
+    scores.replace(member, None, &mut |old| _ = ranks.remove(stored_order(old), member));
 }
 
 pub(super) fn remove_ranks(record: &mut Record, start: usize, count: usize) {

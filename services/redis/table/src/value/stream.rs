@@ -183,7 +183,7 @@ impl Stream {
         match edit {
             Edit::AppendEntry { id, fields } => {
                 if self.rank(id) == self.len() {
-                    self.entries.push(Item { order: id.ms, name: &id.seq.to_be_bytes(), data: fields.0 }, 1);
+                    self.entries.push(Item { order: id.ms, name: &id.seq.to_be_bytes(), data: fields.0 });
                     self.last_id = id;
                     self.entries_added = self.entries_added.saturating_add(1);
                 }

@@ -104,7 +104,7 @@ fn chunk(tree: &Tree, index: usize) -> &[u8] {
 
 pub(crate) fn tree_of(bytes: &[u8]) -> Tree {
     let mut tree = Tree::default();
-    bytes.chunks(CHUNK).for_each(|chunk| tree.push(Item::named(chunk), 1));
+    bytes.chunks(CHUNK).for_each(|chunk| tree.push(Item::named(chunk)));
     tree
 }
 
@@ -137,7 +137,7 @@ fn pad(tree: &mut Tree, len: usize, padding: usize) {
     let tail = (padding - head) % CHUNK;
     overwrite(tree, len, &ZEROS[..head]);
     if padding - head >= CHUNK {
-        tree.push(Item::named(ZEROS), (padding - head) / CHUNK);
+        tree.push_copies(Item::named(ZEROS), (padding - head) / CHUNK);
     }
     overwrite(tree, len + padding - tail, &ZEROS[..tail]);
 }

@@ -3,9 +3,11 @@
 use quorate_protocol::Random;
 use quorate_table::{Edit, Mutation, Table, Type, Value};
 
-use crate::generator::{edit_value, mutate};
+use crate::generator::{DBS, edit_value, mutate};
 use crate::model::Model;
 use crate::{SEED, commit, name};
+
+const COLLECTIONS: [Type; 4] = [Type::List, Type::Hash, Type::Set, Type::SortedSet];
 
 #[test]
 fn mutations_and_rollbacks_agree_with_the_model() {
@@ -23,7 +25,7 @@ fn mutations_and_rollbacks_agree_with_the_model() {
                     savepoints.truncate(1 + random.below(savepoints.len() as u64) as usize);
                     let (savepoint, saved, memory) = savepoints.last().unwrap();
                     table.roll_back(*savepoint);
-                    assert_eq!(table.memory(), *memory);
+                    assert!(table.memory() == *memory || has_large_collection(&table), "seed {seed}");
                     model = saved.clone();
                 }
                 8..12 => {
@@ -46,7 +48,97 @@ fn mutations_and_rollbacks_agree_with_the_model() {
             }
             assert!(Model::of(&table) == model, "seed {seed}, step {step}");
         }
+        for (db, key) in (0..DBS).flat_map(|db| (0..3).map(move |key| (db, name(key)))) {
+            table.write(db, &key, Edit::Delete);
+        }
+        assert_eq!(table.memory(), 0, "seed {seed}");
     }
+}
+
+/// A rollback restores the items of such a value, but not the shape of its trees.
+fn has_large_collection(table: &Table) -> bool {
+    let mut values = (0..DBS).flat_map(|db| table.iter(db)).map(|entry| entry.value);
+    values.any(|value| !value.is_packed() && COLLECTIONS.contains(&value.kind()))
+}
+
+fn add_element(table: &mut Table, kind: Type, number: u64) {
+    let element = &name(number);
+    let edit = match kind {
+        Type::List => Edit::InsertElement { index: number as usize / 2, element },
+        Type::Hash => Edit::SetField { field: element, value: element },
+        Type::Set => Edit::AddMember(element),
+        _ => Edit::SetScore { member: element, score: (number % 50) as f64 },
+    };
+    table.write(0, b"k", edit);
+}
+
+fn large_collection(kind: Type, len: u64) -> Table {
+    let mut table = Table::new(SEED);
+    table.write(0, b"k", Edit::Create(kind));
+    (0..len).for_each(|number| add_element(&mut table, kind, number));
+    commit(&mut table);
+    table
+}
+
+#[test]
+fn short_intervals_of_a_large_collection_are_rolled_back_one_by_one() {
+    for kind in COLLECTIONS {
+        let random = &mut Random::new(kind as u64);
+        let mut table = large_collection(kind, 1500);
+        let mut savepoints = Vec::new();
+        for _ in 0..150 {
+            savepoints.push((table.savepoint(), table.digest()));
+            for _ in 0..random.below(8) {
+                edit_value(&mut table, random, (0, b"k"), 2000, &mut |_| {});
+            }
+        }
+        for (savepoint, digest) in savepoints.into_iter().rev() {
+            table.roll_back(savepoint);
+            assert_eq!(table.digest(), digest, "{kind:?}");
+        }
+        assert_eq!(table.undo_memory(), 0);
+    }
+}
+
+#[test]
+fn a_script_copies_no_nodes_of_a_large_collection_unless_a_before_image_shares_them() {
+    const SCRIPTS: usize = 20;
+    for kind in COLLECTIONS {
+        let mut table = large_collection(kind, 5000);
+        let bytes_per_script = |table: &mut Table| {
+            let before = table.undo_memory();
+            for number in 0..SCRIPTS as u64 {
+                table.savepoint();
+                add_element(table, kind, 250 * number);
+            }
+            (table.undo_memory() - before) / SCRIPTS
+        };
+        assert!(bytes_per_script(&mut table) < 200, "{kind:?}");
+        table.write(0, b"k", Edit::Expire(Some(1)));
+        assert!(bytes_per_script(&mut table) > 4000, "{kind:?}");
+        commit(&mut table);
+        assert!(bytes_per_script(&mut table) < 200, "{kind:?}");
+    }
+}
+
+#[test]
+fn the_inverses_of_one_interval_do_not_outgrow_the_value() {
+    let mut table = large_collection(Type::Hash, 1000);
+    (0..100_000).for_each(|number| add_element(&mut table, Type::Hash, number % 1000));
+    assert!(table.undo_memory() < 4 * table.memory(), "{}", table.undo_memory());
+}
+
+#[test]
+fn members_with_one_score_and_a_long_common_prefix_are_sorted() {
+    let member = |number: u64| [&[b'x'; 23][..], &b"\0\0x"[..number as usize % 4], &name(number)].concat();
+    let mut table = Table::new(SEED);
+    table.write(0, b"k", Edit::Create(Type::SortedSet));
+    let mut members = Vec::from_iter((0..3000).map(|number| member(number * 7919 % 3000)));
+    members.iter().for_each(|member| table.write(0, b"k", Edit::SetScore { member, score: 0.0 }));
+    members.sort();
+    let Value::SortedSet(set) = table.get(0, b"k").unwrap().value else { panic!() };
+    assert!(set.iter().map(|(member, _)| member).eq(&members));
+    assert!(members.iter().enumerate().all(|(rank, member)| set.rank(member) == Some(rank)));
 }
 
 #[test]
