@@ -74,6 +74,7 @@ pub struct Orderer<C: Consensus> {
     proposals: VecDeque<Waiting>,
     reads: Reads,
     retention: Retention,
+    is_any_replica_away: bool,
     /// The entries up to this index have been handed to the host to be applied.
     applied: Index,
     checkpointed: Index,
@@ -113,6 +114,7 @@ impl<C: Consensus> Orderer<C> {
             proposals: VecDeque::new(),
             reads: Reads::default(),
             retention: Retention::new(limits.retain_entries, limits.retain_bytes),
+            is_any_replica_away: false,
             checkpointed: Index(0),
             written: Seq(0),
             durable: Seq(0),
@@ -138,6 +140,11 @@ impl<C: Consensus> Orderer<C> {
         if !self.is_priority_withdrawn {
             self.core.set_priority(priority);
         }
+    }
+
+    /// While a replica is away, all others retain entries for it, since any of them may lead when it returns.
+    pub fn set_any_replica_away(&mut self, is_away: bool) {
+        self.is_any_replica_away = is_away;
     }
 
     /// Makes leaders stop preferring this replica for leadership. See [`Consensus::withdraw_priority`].
@@ -285,7 +292,8 @@ impl<C: Consensus> Orderer<C> {
             Event::Read(id) => return self.read([id], out),
             Event::Compact(index) => {
                 self.checkpointed = self.checkpointed.max(index);
-                return self.step_core(Event::Compact(self.checkpointed.min(self.retention.floor())), out);
+                let floor = self.retention_floor();
+                return self.step_core(Event::Compact(self.checkpointed.min(floor)), out);
             }
             Event::Durable(seq) => self.durable = seq,
             Event::Receive { .. } if self.quiescence.is_silent() => self.quiescence.wake(),
@@ -297,6 +305,21 @@ impl<C: Consensus> Orderer<C> {
             Event::Receive { .. } | Event::SnapshotReady { .. } | Event::SnapshotSent { .. } => {}
         }
         self.step_core(event, out);
+    }
+
+    /// Returns the index up to which the log need not be retained.
+    fn retention_floor(&mut self) -> Index {
+        let floor = self.retention.floor();
+        let Some(ticks) = self.limits.retain_unneeded_ticks else { return floor };
+        // A group quiesces only when its replicas have all entries, and then counts no ticks.
+        let unneeded =
+            self.retention.unneeded_up_to(self.now, self.applied, if self.is_resting() { 0 } else { ticks });
+        match self.is_any_replica_away {
+            true => floor,
+            false => {
+                self.core.status().peers.iter().map(|peer| peer.matched).fold(unneeded, Index::min).max(floor)
+            }
+        }
     }
 
     fn tick(&mut self, out: &mut Outputs<C>) {

@@ -61,7 +61,7 @@ fn run(serve: Serve) -> u8 {
         return 1;
     }
     crate::panics::end_process();
-    crate::allocator::trim_near(serve.config.memory_limit().0);
+    crate::allocator::start_trimming(serve.config.memory_limit().0);
     for warning in &serve.warnings {
         tracing::warn!("{warning}");
     }

@@ -32,6 +32,10 @@ pub struct Limits {
     /// The maximum number of applied entries that are retained for lagging followers.
     pub retain_entries: usize,
     pub retain_bytes: usize,
+    /// Ticks for which entries are retained although no replica is known to lack them. Only the leader knows
+    /// who lags, so a new leader must still have the entries of this period. With `None`, they stay as long
+    /// as the two limits above allow.
+    pub retain_unneeded_ticks: Option<u64>,
     /// Ticks between two checks of whether the group's membership matches the desired one (`Input::Target`).
     /// The orderer lowers it to half an election timeout.
     pub reconcile_ticks: u64,
@@ -54,6 +58,7 @@ impl Default for Limits {
             max_reads: 100_000,
             retain_entries: 5_000,
             retain_bytes: 16 << 20,
+            retain_unneeded_ticks: None,
             reconcile_ticks: 10,
             transfer_ticks: 300,
             resting: None,

@@ -1,7 +1,8 @@
 //! Retains the end of the applied log for followers that fall behind for a moment.
 //!
 //! A follower needs a snapshot if the leader has already compacted the next entry that the follower needs.
-//! Retaining a tail, bounded in entries and in bytes, makes that rare.
+//! Retaining a tail, bounded in entries and in bytes, makes that rare. The tail takes memory, so while all
+//! replicas keep up, only its newest part is retained.
 
 use alloc::collections::VecDeque;
 
@@ -10,6 +11,13 @@ use quorate_protocol::{Entry, Index};
 /// `shed` never trims to a limit below this size. Otherwise a busy group that fills the shared log would cost
 /// a quiet group its few retained entries, and that group's followers would need snapshots.
 const MIN_SHED_BYTES: usize = 64 << 10;
+
+/// Entries that take this much memory are retained even if nobody needs them. So a small group keeps its
+/// whole log, from which a new replica starts without a snapshot.
+const MIN_UNNEEDED_BYTES: usize = 256 << 10;
+
+/// The memory that an entry takes besides its data.
+const ENTRY_BYTES: usize = 128;
 
 #[derive(Debug)]
 pub(crate) struct Retention {
@@ -20,11 +28,20 @@ pub(crate) struct Retention {
     bytes: usize,
     /// The log may be compacted up to this index.
     floor: Index,
+    /// The tick and the applied index of recent calls of `unneeded_up_to`.
+    marks: VecDeque<(u64, Index)>,
 }
 
 impl Retention {
     pub fn new(max_entries: usize, max_bytes: usize) -> Self {
-        Retention { max_entries, max_bytes, kept: VecDeque::new(), bytes: 0, floor: Index(0) }
+        Retention {
+            max_entries,
+            max_bytes,
+            kept: VecDeque::new(),
+            bytes: 0,
+            floor: Index(0),
+            marks: VecDeque::new(),
+        }
     }
 
     pub fn applied(&mut self, entry: &Entry) {
@@ -52,5 +69,20 @@ impl Retention {
 
     pub fn floor(&self) -> Index {
         self.floor
+    }
+
+    /// Returns the index up to which entries may go if no replica lacks them: those that were applied at
+    /// least `ticks` before `now`, as far as earlier calls tell.
+    pub fn unneeded_up_to(&mut self, now: u64, applied: Index, ticks: u64) -> Index {
+        let mut bytes = 0;
+        let is_beyond_minimum = |(_, size): &&(Index, usize)| {
+            bytes += size + ENTRY_BYTES;
+            bytes > MIN_UNNEEDED_BYTES
+        };
+        let Some(&(most, _)) = self.kept.iter().rev().find(is_beyond_minimum) else { return self.floor };
+        self.marks.push_back((now, applied));
+        let old_marks = self.marks.partition_point(|(tick, _)| now - tick >= ticks);
+        self.marks.drain(..old_marks.saturating_sub(1));
+        if old_marks == 0 { self.floor } else { self.marks[0].1.clamp(self.floor, most) }
     }
 }

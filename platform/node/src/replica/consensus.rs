@@ -195,6 +195,10 @@ impl<C: Core> Driver<C> {
         }
         match input {
             Input::Core(Event::Compact(_)) if self.replica.holds_log() => {}
+            Input::Core(Event::Compact(_)) => {
+                self.orderer.set_any_replica_away(self.replica.is_any_replica_away());
+                self.step(input);
+            }
             Input::Core(Event::SnapshotReady { to, .. }) => self.offer_image(to, input),
             _ => self.step(input),
         }
