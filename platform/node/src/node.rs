@@ -37,7 +37,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_budget::Memory;
-pub use quorate_pool::{combiner, mailbox, panics, process, threads, workers};
+pub use quorate_pool::{combiner, mailbox, next_period, panics, process, threads, workers};
 
 use descriptors::Descriptors;
 use disk_limits::DiskLimits;

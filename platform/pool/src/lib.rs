@@ -11,6 +11,7 @@
 //! | [`meter`] | the processor time that one user of shared threads takes |
 //! | [`panics`] | marks the work whose panic the process survives |
 //! | [`workers`] | background tasks, each with a name and its last failure |
+//! | [`next_period`] | the pause of a periodic task |
 //! | [`threads`], [`process`] | the process's limit of threads, and what it uses |
 //!
 //! Tasks may block on locks and on the disk. That rules out the workers of tokio and rayon, where a few
@@ -23,6 +24,7 @@ mod fair_semaphore;
 pub mod mailbox;
 pub mod meter;
 pub mod panics;
+mod periods;
 mod pool;
 pub mod process;
 mod task;
@@ -33,5 +35,6 @@ pub mod waiters;
 pub mod workers;
 
 pub use fair_semaphore::{FairSemaphore, Turn};
+pub use periods::next_period;
 pub use pool::Pool;
 pub use task::Task;

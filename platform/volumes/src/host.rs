@@ -190,6 +190,11 @@ pub trait Host: Send + Sync {
     /// Returns a task that completes `ms` milliseconds after this call.
     fn sleep(&self, ms: u64) -> Task<'static, ()>;
 
+    /// Returns the pause of a periodic task. A host may end it earlier, to wake several tasks at once.
+    fn next_period(&self, ms: u64) -> Task<'static, ()> {
+        self.sleep(ms)
+    }
+
     fn now(&self) -> quorate_group::Now;
 
     /// Returns a random number that no member has drawn before, not even before a restart, except with

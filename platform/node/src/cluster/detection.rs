@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_detector::{Action, Condition, Dropout, Timing};
+use quorate_pool::next_period;
 use quorate_protocol::NodeId;
 
 use super::Cluster;
@@ -119,7 +120,7 @@ pub async fn run_probes(cluster: Arc<Cluster>) {
         let node = Arc::clone(&cluster.node);
         let is_slow = node.peers.detector().condition().handicap.has_slow_disk;
         _ = tokio::task::spawn_blocking(move || node.disk_watch.probe(&node.config, is_slow)).await;
-        tokio::time::sleep(PROBE_INTERVAL).await;
+        next_period(PROBE_INTERVAL).await;
     }
 }
 

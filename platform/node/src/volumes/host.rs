@@ -254,6 +254,10 @@ impl Host for VolumeHost {
         Box::pin(tokio::time::sleep(Duration::from_millis(ms)))
     }
 
+    fn next_period(&self, ms: u64) -> Task<'static, ()> {
+        Box::pin(quorate_pool::next_period(Duration::from_millis(ms)))
+    }
+
     fn now(&self) -> Now {
         Now { monotonic_ms: self.cluster.node.now_ms(), wall_us: ticks::wall_us() }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, join4};
 use quorate_disks::{Folders, IndexMaintenance, Known};
 use quorate_kv::{Command, DirectoryChange, levels};
+use quorate_pool::next_period;
 use quorate_volumes::{Request, Volumes};
 
 use crate::cluster::Cluster;
@@ -29,7 +30,7 @@ pub async fn watch_folders(cluster: Arc<Cluster>, folders: Arc<Folders>, volumes
 async fn watch_failures(cluster: &Cluster, folders: &Folders) {
     let mut failed = vec![false; folders.count()];
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        next_period(INTERVAL).await;
         folders.tick();
         for (number, had_failed) in failed.iter_mut().enumerate() {
             let state = folders.state_of(number);
@@ -52,7 +53,7 @@ async fn maintain_index(cluster: &Cluster, folders: &Arc<Folders>, number: usize
         });
         let Ok(returned) = step.await else { return };
         maintenance = returned;
-        tokio::time::sleep(INTERVAL).await;
+        next_period(INTERVAL).await;
     }
 }
 
@@ -60,7 +61,7 @@ async fn remove_duplicates(folders: &Arc<Folders>) {
     while folders.count() > 1 {
         let searched = Arc::clone(folders);
         _ = tokio::task::spawn_blocking(move || searched.remove_duplicates()).await;
-        tokio::time::sleep(INTERVAL).await;
+        next_period(INTERVAL).await;
     }
 }
 
@@ -80,7 +81,7 @@ async fn watch_folder(cluster: &Cluster, folders: &Arc<Folders>, number: usize, 
             Ok(Err(error)) => return cluster.node.stop_signal.fail(error.to_string()),
             Err(_) => return,
         }
-        tokio::time::sleep(INTERVAL).await;
+        next_period(INTERVAL).await;
     }
 }
 
@@ -100,7 +101,7 @@ pub async fn identify_store(cluster: Arc<Cluster>, id: u64) {
             // A failed proposal is repeated in the next iteration.
             _ = cluster.propose(&command).await;
         }
-        tokio::time::sleep(INTERVAL).await;
+        next_period(INTERVAL).await;
     }
 }
 

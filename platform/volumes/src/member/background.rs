@@ -66,7 +66,8 @@ impl Volumes {
                     race(self.tend_directory(), self.host.sleep(4 * WATCH_MS)).await;
                 }
             }
-            self.wait(|state| &mut state.directory, has_volumes.then_some(WATCH_MS)).await;
+            let pause = has_volumes.then(|| self.host.next_period(WATCH_MS));
+            self.wait_until(|state| &mut state.directory, pause).await;
         }
     }
 

@@ -62,7 +62,7 @@ impl Volumes {
                     }),
                 }
             }
-            let mut pause = self.host.sleep(HEARTBEAT_MS);
+            let mut pause = self.host.next_period(HEARTBEAT_MS);
             poll_fn(|context| {
                 unanswered.retain(|_, (_, heartbeat)| heartbeat.as_mut().poll(context).is_pending());
                 pause.as_mut().poll(context)

@@ -11,7 +11,7 @@ use quorate_directory::{DirectoryChange, DirectoryEntry, GroupKind, GroupSetting
 use quorate_group::cluster::placement;
 
 use crate::error::Error;
-use crate::host::{FreeSpace, Host};
+use crate::host::{FreeSpace, Host, Task};
 use crate::message::{Request, Response};
 use crate::state::{MemberState, Peer, Signal};
 
@@ -156,7 +156,10 @@ impl Volumes {
 
     /// Waits for a signal, and clears it. Returns false on timeout.
     pub(super) async fn wait(&self, which: Which, ms: Option<u64>) -> bool {
-        let mut timeout = ms.map(|ms| self.host.sleep(ms));
+        self.wait_until(which, ms.map(|ms| self.host.sleep(ms))).await
+    }
+
+    pub(super) async fn wait_until(&self, which: Which, mut timeout: Option<Task<'static, ()>>) -> bool {
         poll_fn(|context| {
             let waiting = Signal { is_set: false, waker: Some(context.waker().clone()) };
             match self.state(|state| core::mem::replace(which(state), waiting).is_set) {

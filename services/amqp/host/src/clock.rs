@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_node::Cluster;
+use quorate_node::next_period;
 use tokio::sync::watch;
 
 /// How often the offset is renewed: normally, and while there is none.
@@ -40,6 +41,6 @@ pub async fn run(cluster: Arc<Cluster>, clock: Arc<Clock>, mut has_replicas: wat
             let base_ms = (time.reached_us / 1_000).saturating_sub(cluster.node.now_ms());
             clock.base_ms.store(base_ms, Ordering::Relaxed);
         }
-        tokio::time::sleep(if clock.wall_us(0) == 0 { SHORT_INTERVAL } else { INTERVAL }).await;
+        next_period(if clock.wall_us(0) == 0 { SHORT_INTERVAL } else { INTERVAL }).await;
     }
 }

@@ -14,6 +14,7 @@ use quorate_group::Replicated;
 use quorate_kv::{GroupKind, Storage};
 use quorate_node::Cluster;
 use quorate_node::disk_limits::{Capacity, allocated_bytes, device};
+use quorate_node::next_period;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
@@ -90,8 +91,7 @@ pub async fn run(cluster: Arc<Cluster>, space: Arc<Space>, mut has_replicas: wat
         let member = Arc::clone(&cluster);
         let Ok(allowance_bytes) = spawn_blocking(move || plan(&member)).await else { return };
         space.allowance_bytes.store(allowance_bytes, Ordering::Relaxed);
-        tokio::time::sleep(if allowance_bytes == MAX_ALLOWANCE_BYTES { LONG_INTERVAL } else { INTERVAL })
-            .await;
+        next_period(if allowance_bytes == MAX_ALLOWANCE_BYTES { LONG_INTERVAL } else { INTERVAL }).await;
     }
 }
 

@@ -12,6 +12,7 @@ use quorate_kv::{Directory, GroupKind};
 use quorate_node::cluster::{Cause, Hosted, Job, NewReplica, Reading, Refusals, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::metrics::family::Family;
+use quorate_node::next_period;
 use quorate_node::ports::{Listener, Port, PortOpener};
 use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::workers::{Worker, record_failure};
@@ -126,7 +127,7 @@ async fn announce(kafka: Arc<quorate_kafka::Service>) {
         if let Err(error) = kafka.announce().await {
             record_failure(error);
         }
-        tokio::time::sleep(ANNOUNCEMENT_INTERVAL).await;
+        next_period(ANNOUNCEMENT_INTERVAL).await;
     }
 }
 

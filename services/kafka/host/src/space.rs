@@ -13,6 +13,7 @@ use quorate_kv::{DirectoryEntry, GroupKind, Storage};
 use quorate_node::Cluster;
 use quorate_node::disk_limits::{Capacity, allocated_bytes, device};
 use quorate_node::groups::{FIRST_GROUP, GroupId};
+use quorate_node::next_period;
 use quorate_node::replica::apply::KindHost;
 use quorate_node::rpc::Interface;
 use quorate_streams::{Answer, CATALOG, Error, Query, Streams};
@@ -104,7 +105,7 @@ pub async fn run(cluster: Arc<Cluster>, streams: Streams, allowances: Arc<Allowa
                 interval = LONG_INTERVAL;
             }
         }
-        tokio::time::sleep(interval).await;
+        next_period(interval).await;
     }
 }
 

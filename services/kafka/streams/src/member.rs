@@ -151,7 +151,7 @@ impl Streams {
     /// shards are noticed whenever one of these tasks wakes up.
     async fn for_each_shard<F: Future>(&self, mut act: impl FnMut(u8) -> F) {
         while !self.has_shards() {
-            self.sleep(SHARDS_CHECK_MS).await;
+            self.volumes.host().next_period(SHARDS_CHECK_MS).await;
         }
         let mut running = Vec::new();
         let mut next = 0;

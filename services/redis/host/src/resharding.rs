@@ -12,6 +12,7 @@ use quorate_commands::ShardRole;
 use quorate_commands::shard_steps::{Revision, ShardReply, ShardStep};
 use quorate_kv::{Command, Directory, DirectoryChange, MigrationStep, ShardMap, ShardingChange};
 use quorate_node::groups::GroupId;
+use quorate_node::next_period;
 use quorate_resharding::{Action, Next, Outcome, Resharder, Sharing};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -21,6 +22,8 @@ use crate::shared::Shared;
 
 /// How often a member looks at the maps, and at which first shards it leads.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval while no cache has shards.
+const UNSHARDED_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A change of the shared state is passed on before it is answered. This is for those that were interrupted.
@@ -219,7 +222,8 @@ impl Shared {
         let mut running: BTreeMap<GroupId, watch::Sender<ShardMap>> = BTreeMap::new();
         let mut workers = JoinSet::new();
         loop {
-            sleep(CHECK_INTERVAL).await;
+            let has_shards = !self.cluster.directory().sharding().maps.is_empty();
+            next_period(if has_shards { CHECK_INTERVAL } else { UNSHARDED_INTERVAL }).await;
             let directory = self.cluster.directory();
             let mut earlier = std::mem::take(&mut running);
             for (&cache, map) in &directory.sharding().maps {

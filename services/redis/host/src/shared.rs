@@ -13,6 +13,7 @@ use quorate_kv::levels;
 use quorate_node::Cluster;
 use quorate_node::disk_limits::Capacity;
 use quorate_node::groups::GroupId;
+use quorate_node::next_period;
 use quorate_node::workers::Worker;
 use ring::rand::{SystemRandom, generate};
 
@@ -137,7 +138,7 @@ impl Shared {
             drop(routes);
             // No event says that a member has become unresponsive, or has new URLs.
             self.update_topologies();
-            tokio::time::sleep(BUFFER_INTERVAL).await;
+            next_period(BUFFER_INTERVAL).await;
         }
     }
 
@@ -155,7 +156,7 @@ impl Shared {
                 shared.apply_disk_reports();
             };
             _ = tokio::task::spawn_blocking(measure).await;
-            tokio::time::sleep(DISK_INTERVAL).await;
+            next_period(DISK_INTERVAL).await;
         }
     }
 

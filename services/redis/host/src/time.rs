@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use quorate_cache::Clock;
 use quorate_commands::UnixTime;
+use quorate_node::next_period;
 use quorate_node::replica::ticks;
 use quorate_volumes::Volumes;
 use tokio::time::{Sleep, sleep};
@@ -53,7 +54,7 @@ impl Time {
     pub async fn follow(self: Arc<Self>, volumes: Volumes) {
         loop {
             let is_known = volumes.stamp_ms().await.is_ok() && self.measure(&volumes);
-            sleep(if is_known { REFRESH_INTERVAL } else { RETRY_INTERVAL }).await;
+            next_period(if is_known { REFRESH_INTERVAL } else { RETRY_INTERVAL }).await;
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv::{GroupKind, levels};
+use quorate_node::next_period;
 
 use crate::link::Message;
 use crate::route::Route;
@@ -49,7 +50,7 @@ impl Shared {
                 }
                 sent.insert(route.group, messages);
             }
-            tokio::time::sleep(INTERVAL).await;
+            next_period(INTERVAL).await;
         }
     }
 }

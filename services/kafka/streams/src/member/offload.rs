@@ -50,7 +50,7 @@ impl Streams {
             if result.is_ok_and(|segments| segments > 0) {
                 pause_ms = MIN_PAUSE_MS;
             } else {
-                self.sleep(pause_ms).await;
+                host.next_period(pause_ms).await;
                 pause_ms = MAX_PAUSE_MS.min(2 * pause_ms);
             }
         }

@@ -167,7 +167,7 @@ impl Streams {
     /// next check tries again, and the sweeps report a shard that does not answer.
     async fn watch_transactions_of(&self, number: u8) {
         loop {
-            self.sleep(CHECK_MS).await;
+            self.volumes.host().next_period(CHECK_MS).await;
             let Some(shard) = self.shard(number).ok().filter(|it| self.volumes.host().leads(it.id)) else {
                 continue;
             };

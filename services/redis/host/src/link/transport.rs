@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_kv::levels;
 use quorate_node::NodeContext;
+use quorate_node::next_period;
 use quorate_node::peers::tunnel::Tunnel;
 use quorate_node::ports::socket::Socket;
 use quorate_protocol::NodeId;
@@ -130,7 +131,7 @@ async fn watch(node: &NodeContext, link: &Link, silent_checks: &AtomicU32) -> io
         if since_heartbeat == 0 {
             link.send(Message::Heartbeat { member: node.identity.member });
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        next_period(CHECK_INTERVAL).await;
         // Earlier releases end a link after a short silence, whether or not it is used.
         let is_unused = link.unused_checks.fetch_add(1, Ordering::Relaxed) >= UNUSED_CHECKS
             && node.level.get() >= levels::CACHE_FLOW_CONTROL;
