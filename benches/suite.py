@@ -132,9 +132,9 @@ def measure(name: str, options: Options, long_rounds: int) -> Result:
 def measure_all(options: Options) -> list[str]:
     """Returns the sections that have failed."""
     names = options.sections
-    if not options.etcd and any(SECTIONS[name].peer == "etcd" for name in names):
+    if not options.etcd and any("etcd" in SECTIONS[name].peers for name in names):
         options.etcd = build_etcd()
-    versions = {name: peer_version(peer, options) for name in names if (peer := SECTIONS[name].peer)}
+    versions = {name: ", ".join(peer_version(peer, options) for peer in SECTIONS[name].peers) for name in names}
     common = circumstances()
     end = time.monotonic() + 60 * options.minutes
     failed = []
@@ -143,7 +143,7 @@ def measure_all(options: Options) -> list[str]:
         begun = time.monotonic()
         reserved = sum(SECTIONS[later].seconds - SECTIONS[later].spare_seconds for later in names[position:])
         long_rounds = ROUNDS if begun + SECTIONS[name].seconds + reserved <= end else ROUNDS - 1
-        result = common | {"peer": versions.get(name)} | measure(name, options, long_rounds)
+        result = common | {"peer": versions[name] or None} | measure(name, options, long_rounds)
         progress(f"== {name} has {'ended' if result['is_complete'] else 'FAILED'} after {time.monotonic() - begun:.0f} s")
         if not result["is_complete"]:
             failed.append(name)

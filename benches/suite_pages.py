@@ -36,6 +36,8 @@ def store(name: str, result: Result) -> None:
 def sides(name: str, result: Result) -> list[str]:
     if name == "scale":
         return ["a million keys", "100,000 keys"]
+    if name == "stack":
+        return ["Quorate", "four systems"]
     if name == "members":
         return ["nine members", "three members"]
     return ["Quorate", result["peer"]] if result["peer"] else ["Quorate"]
@@ -86,6 +88,8 @@ def table(name: str, result: Result) -> str:
     parts = [markdown(["", *columns], f"<{'>' * len(columns)}", map(cells, measured(name, result)))]
     _, warmups = result["rounds"].get("warmup.seconds", ([], []))
     parts += [f"{result['peer']} warmed up for {seconds:.0f} seconds." for seconds in warmups]
+    if name == "stack":
+        parts.append(f"The four systems are {result['peer']}.")
     return "\n\n".join([*parts, *warnings(name, result)])
 
 

@@ -97,6 +97,16 @@ CACHE_LABELS = {
 }
 
 ROWS = {
+    "stack": [
+        Row("load.memory", "memory of all servers under load, MB"),
+        Row("load.cpu", "processor time under load, % of a core"),
+        Row("idle.cpu", "processor time without load, % of a core"),
+        Row("start.seconds", "from the start until all protocols are served, s"),
+        Row("p99.keys", "p99 of keys, ms"),
+        Row("p99.objects", "p99 of objects, ms"),
+        Row("p99.records", "p99 of a record's way to its consumer, ms"),
+        Row("p99.cache", "p99 of the cache, ms"),
+    ],
     "etcd": [
         *calls("put-64", "puts per second, 64 clients, without compaction"),
         *calls("put-1000", "puts per second, 1,000 clients", is_in_readme=True),
@@ -106,6 +116,7 @@ ROWS = {
         Row("memory.peak", "memory of a member under load, MB", is_in_readme=True),
         Row("memory.anonymous", "… right afterwards, without mapped files, MB"),
     ],
+    "values": [*calls("put", "puts of 2 KiB per second, 256 clients"), slowest("put")],
     "updates": [*calls("update", "Kubernetes' updates per second, 256 clients", is_in_readme=True), slowest("update")],
     "watches": [
         Row("events.rate", "events per second to 1,000 watchers", is_in_readme=True),
@@ -155,7 +166,23 @@ ROWS = {
         *rate("batches", "records per second in batches of 1 MB, if only Quorate syncs", is_in_readme=True),
         slowest("batches"),
     ],
+    "bulk": [
+        *rate("batches", "records per second in batches of 1 MB, if Kafka syncs too"),
+        slowest("batches"),
+        Row("reading.rate", "records per second of a backlog on the disk"),
+    ],
     "cache": [row for name, label in CACHE_LABELS.items() for row in commands(name, label)],
+    "collections": [
+        Row("fill-hash.cpu", "`HSET` of a new field, µs"),
+        Row("hset.cpu", "`HSET` of a field that exists, µs"),
+        Row("hset-script.cpu", "the same in a script, µs"),
+        Row("fill-sorted.cpu", "`ZADD` of a new member, µs"),
+        Row("zincrby.cpu", "`ZINCRBY`, µs"),
+        Row("zincrby-script.cpu", "the same in a script, µs"),
+        Row("zpopmin.cpu", "`ZPOPMIN`, µs"),
+    ],
+    "memory": [Row("key.memory", "memory for a key under `sync`, bytes")],
+    "jobs": rate("jobs", "BullMQ's jobs per second"),
     "queues": [
         *rate("one-quorum", "messages per second through a queue, beside a quorum queue", is_in_readme=True),
         *rate("one-classic", "the same beside a classic queue, which has one copy"),
@@ -185,5 +212,5 @@ PLOTS = {
     "etcd": ["etcd"],
     "queues": ["queues", "backlog"],
     "kubernetes": ["updates", "watches", "lists"],
-    **{name: [name] for name in ("scale", "members", "s3", "kafka", "cache", "mirror", "recovery")},
+    **{name: [name] for name in ("stack", "scale", "members", "s3", "kafka", "cache", "mirror", "recovery")},
 }

@@ -17,10 +17,15 @@ from benches import members
 from benches.amqp import speed as amqp
 from benches.etcd import keyspaces, recovery
 from benches.etcd.side_by_side import ROUND_SECONDS, Report, Store, both
+from benches.kafka import speed as kafka_speed
 from benches.kafka import sustained
 from benches.mirror import speed as mirror
+from benches.redis import loads as cache_loads
+from benches.redis import servers as cache_servers
 from benches.redis import speed as cache
 from benches.s3 import speed as files
+from benches.stack import load as stack_load
+from benches.stack import servers as stacks
 from proof.clients.amqp import servers as brokers
 from proof.clients.kafka import servers as kafka
 from proof.clients.mirror.network import LOOPBACK, isolate, new_host
@@ -86,12 +91,34 @@ class Run:
     def record_calls(self, side: int, load: str, report: Report) -> None:
         self.record(side, load, rate=report["per_second"], cpu=report["cpu_us"], p99=report["latency_us"]["p99"] / 1e3)
 
-    def sustain(self, stores: Sequence[Store], name: str, load: str, **flags: object) -> None:
+    def sustain(self, stores: Sequence[Store], name: str, load: str, seconds: int = 0, **flags: object) -> None:
         for side, store in self.turns(stores, self.long_rounds):
-            report = store.sustained(load, self.long_seconds, **flags)
+            report = store.sustained(load, seconds or self.long_seconds, **flags)
             self.record_calls(side, name, report)
             self.record(side, name, slowest=report["latency_us"]["max"] / 1e3, failed=sum(report["errors"].values()),
                         compactions=report["compactions"])
+
+
+def whole_stack(run: Run) -> None:
+    options = run.options
+    starts = [
+        lambda: stacks.quorate(options.program),
+        lambda: stacks.peers(options.program, options.etcd, options.minio, options.jars, options.valkey),
+    ]
+    for side, start in enumerate(starts):
+        begun = time.monotonic()
+        with start() as stack:
+            run.record(side, "start", seconds=time.monotonic() - begun)
+            with stack_load.connected(stack, options.valkey) as load:
+                # Kafka's JVMs need minutes to compile its code.
+                load.round(run.size((60, 180)[side], 1))
+                for _ in run.rounds():
+                    p99s, percent = stack.busy_with(lambda: load.round(run.long_seconds))
+                    run.record(side, "load", memory=stack.resident_mb(), cpu=percent)
+                    run.record(side, "p99", **p99s)
+            time.sleep(run.size(stacks.RETENTION_SECONDS + 5, 0))
+            for _ in run.rounds():
+                run.record(side, "idle", cpu=stack.busy_with(lambda: time.sleep(run.size(10, 2)))[1])
 
 
 def puts_and_reads(run: Run) -> None:
@@ -111,6 +138,14 @@ def puts_and_reads(run: Run) -> None:
                 report = store.timed(load, run.seconds, clients=clients, key_space=keys)
                 run.record_calls(side, f"{load}-{clients}", report)
         run.sustain(stores, "put-1000", "put", clients=1000, key_space=keys)
+
+
+def large_puts(run: Run) -> None:
+    flags = {"clients": 256, "key_space": run.size(10_000, 1000), "value_bytes": 2048}
+    with both(run.options.program, run.options.etcd) as stores:
+        for store in stores:
+            store.round("put", total=1000, **flags)
+        run.sustain(stores, "put", "put", run.size(45, 1), **flags)
 
 
 def updates(run: Run) -> None:
@@ -302,6 +337,17 @@ def topics(run: Run) -> None:
                     run.record(THEIRS, topic, **sustained.one_round(producer, seconds))
 
 
+def bulk_records(run: Run) -> None:
+    program = pathlib.Path(run.options.program)
+    options = kafka.Options(run.options.jars, program, etcd=None, heap="1g", rounds=len(run.rounds()), scale=run.size(0.4, 0.01))
+    for side, (start, warmup_seconds) in enumerate([(kafka.Quorate, 10), (sustained.BoundedKafka, 60)]):
+        with start(options).running() as cluster, sustained.producing(cluster, "synced-batches", run.size(warmup_seconds, 0)) as producer:
+            run.record(side, "batches", **sustained.one_round(producer, run.long_seconds))
+    reading = next(kafka_speed.reading(options))
+    for side, rate in enumerate((reading.value, reading.beside or 0)):
+        run.record(side, "reading", rate=rate)
+
+
 def caches(run: Run) -> None:
     options = argparse.Namespace(binary=run.options.program, valkey=run.options.valkey)
     for name in "get-sync", "get-relayed", "set-none", "set-relayed", "set-sync", "set-async":
@@ -313,6 +359,32 @@ def caches(run: Run) -> None:
                 for side, servers in run.turns([ours, theirs], run.long_rounds if is_long else ROUNDS):
                     sample = servers.benchmark(case.command, requests, "-P", str(pipeline), seconds=seconds)
                     run.record(side, f"{name}-{pipeline}", rate=sample.per_second, slowest=sample.slowest_ms)
+
+
+def large_values(run: Run) -> None:
+    options = cache_servers.Options(binary=run.options.program, valkey=run.options.valkey)
+    starts = [lambda: cache_servers.Cluster(options, members=1), lambda: cache_servers.Valkey(options)]
+    for side, start in run.turns(starts):
+        with start() as servers:
+            for name, cpu in cache_loads.edits(options, servers, *run.size((1_000_000, 400_000), (50_000, 50_000))):
+                run.record(side, name, cpu=cpu)
+
+
+def key_memory(run: Run) -> None:
+    options = cache_servers.Options(binary=run.options.program, valkey=run.options.valkey)
+    for side, start in run.turns([lambda: cache_servers.Cluster(options), lambda: cache_servers.Valkey(options)]):
+        with start() as servers:
+            run.record(side, "key", memory=cache_loads.bytes_per_key(options, servers, *run.size((1_000_000, 12), (50_000, 0))))
+
+
+def jobs(run: Run) -> None:
+    options = argparse.Namespace(binary=run.options.program, valkey=run.options.valkey)
+    with cache.Quorate(options, cache.CASES["set-sync"]) as ours, cache.Valkey(options, "always") as theirs:
+        for side, servers in run.turns([ours, theirs], run.long_rounds):
+            before = servers.cpu_seconds()
+            begun = time.monotonic()
+            rate = cache_loads.jobs_per_second(ours.leader_port() if side == OURS else theirs.port, run.long_seconds)
+            run.record(side, "jobs", rate=rate, cpu=1e6 * (servers.cpu_seconds() - before) / rate / (time.monotonic() - begun))
 
 
 def queues(run: Run) -> None:
@@ -384,12 +456,17 @@ def failures(run: Run) -> None:
 @dataclasses.dataclass(frozen=True)
 class Section:
     measure: Callable[[Run], None]
+    # Several peers are separated by spaces.
     peer: str | None
     # The expected duration on two slow cores.
     seconds: int
     # What it saves by leaving out the last of its long rounds.
     spare_seconds: int = 0
     disk_gb: int = 10
+
+    @property
+    def peers(self) -> list[str]:
+        return (self.peer or "").split()
 
 
 # The sections that can save time come last, when it is known whether they must.
@@ -401,11 +478,17 @@ SECTIONS = {
     "members": Section(cluster_sizes, None, 360),
     "mirror": Section(mirrors, "nginx", 65),
     "recovery": Section(failures, "etcd", 25),
+    "collections": Section(large_values, "Valkey", 180),
+    "memory": Section(key_memory, "Valkey", 110),
+    "stack": Section(whole_stack, "etcd MinIO Kafka Valkey", 690),
+    "bulk": Section(bulk_records, "Kafka", 400, disk_gb=25),
     "backlog": Section(backlog, "RabbitMQ", 200),
     "kafka": Section(topics, "Kafka", 810, 90, disk_gb=35),
     "queues": Section(queues, "RabbitMQ", 870, 130),
     "etcd": Section(puts_and_reads, "etcd", 280, 65),
     "updates": Section(updates, "etcd", 200, 65),
+    "values": Section(large_puts, "etcd", 300, 100),
+    "jobs": Section(jobs, "Valkey", 230, 70),
     "cache": Section(caches, "Valkey", 240, 60),
     "erasure": Section(erasure_coding, "MinIO", 90),
     "s3": Section(objects, "MinIO", 315, 65, disk_gb=35),

@@ -30,11 +30,11 @@ class BoundedKafka(Kafka):
 
 @contextlib.contextmanager
 def producing(cluster: Cluster, topic: str, warmup_seconds: float) -> Iterator[Producer]:
-    """The name of the topic selects the load: `unsynced`, `synced` or `batches`."""
+    """The name of the topic selects the load: `unsynced`, `synced`, `batches` or `synced-batches`."""
     os.sync()
-    cluster.create(topic, is_synced=topic == "synced")
+    cluster.create(topic, is_synced=topic.startswith("synced"))
     progress(f"{cluster.name}, {topic}: warming up")
-    producer = Producer(cluster, topic, *(LARGE_BATCHES if topic == "batches" else ()))
+    producer = Producer(cluster, topic, *(LARGE_BATCHES if topic.endswith("batches") else ()))
     producer.run_for(0)
     producer.run_for(warmup_seconds)
     yield producer

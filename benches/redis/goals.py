@@ -26,6 +26,7 @@ from collections.abc import Callable
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
 
+from benches.redis.loads import bytes_per_key
 from benches.redis.servers import (
     KEY_BYTES,
     MB,
@@ -151,15 +152,10 @@ def measured(servers: Cache, measure: Callable[[Cache, int], float]) -> float:
 
 
 def overhead(options: Options) -> None:
-    """Compares the growth of resident memory, since each server counts `used_memory` in its own way."""
     keys = options.scaled(1_000_000)
 
-    def measure(servers: Cache, at: int) -> float:
-        before = resident(servers, at)
-        options.fill(servers.ports[at], keys, VALUE_BYTES)
-        require(key_count(servers.ports[at]) >= 0.99 * keys, "keys are missing")
-        time.sleep(options.scaled(2))
-        return (resident(servers, at) - before) / key_count(servers.ports[at]) - KEY_BYTES - VALUE_BYTES
+    def measure(servers: Cache, _: int) -> float:
+        return bytes_per_key(options, servers, keys, options.scaled(12)) - KEY_BYTES - VALUE_BYTES
 
     valkey = measured(Valkey(options), measure)
     for durability in ("none", "sync"):

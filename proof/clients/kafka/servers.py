@@ -145,9 +145,9 @@ class Cluster:
     def kcat(self, *words: str) -> Command:
         return ["kcat", "-q", "-b", self.brokers, *words]
 
-    def create(self, topic: str, partitions: int = PARTITIONS, is_synced: bool = True) -> None:
+    def create(self, topic: str, partitions: int = PARTITIONS, is_synced: bool = True, settings: dict[str, str] | None = None) -> None:
         """Returns once every partition is served."""
-        settings = {"min.insync.replicas": "2", **({"flush.messages": "1"} if is_synced else {})}
+        settings = {"min.insync.replicas": "2", **({"flush.messages": "1"} if is_synced else {}), **(settings or {})}
         self.create_topics([topic], partitions, settings)
         self.until(lambda: run(self.kcat("-C", "-e", "-t", topic)) == "", f"the partitions of {topic}")
 

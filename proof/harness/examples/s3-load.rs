@@ -7,6 +7,7 @@
 use std::error::Error;
 use std::io::Read;
 use std::process::ExitCode;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -27,8 +28,8 @@ const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 type Failed = Box<dyn Error + Send + Sync>;
 
 static IS_OVER: AtomicBool = AtomicBool::new(false);
-/// The duration of the slowest PUT, GET or DELETE of an object.
-static SLOWEST_MICROS: AtomicU64 = AtomicU64::new(0);
+/// The duration of each PUT, GET or DELETE of an object.
+static DURATIONS_US: Mutex<Vec<u128>> = Mutex::new(Vec::new());
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -36,8 +37,13 @@ fn main() -> ExitCode {
     match run(&words) {
         Ok(count) => {
             let seconds = begun.elapsed().as_secs_f64();
-            let slowest = SLOWEST_MICROS.load(Ordering::Relaxed);
-            println!("{{\"count\": {count}, \"seconds\": {seconds}, \"slowest_us\": {slowest}}}");
+            let mut durations = DURATIONS_US.lock().expect("no client panics");
+            durations.sort_unstable();
+            let p99 = durations.get(durations.len() * 99 / 100).unwrap_or(&0);
+            let slowest = durations.last().unwrap_or(&0);
+            println!(
+                r#"{{"count": {count}, "seconds": {seconds}, "p99_us": {p99}, "slowest_us": {slowest}}}"#
+            );
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -123,7 +129,8 @@ impl Load<'_> {
 
     /// Sends requests through this client until the load ends. Returns their number.
     fn run(&self, mut client: Client) -> Result<u64, Failed> {
-        let (mut count, mut buffer) = (0, Vec::new());
+        let mut durations = Vec::new();
+        let mut buffer = Vec::new();
         while !IS_OVER.load(Ordering::Relaxed) {
             let turn = self.next.fetch_add(1, Ordering::Relaxed);
             if turn >= self.objects && self.method != "GET" {
@@ -136,13 +143,13 @@ impl Load<'_> {
             let body = if self.method == "PUT" { self.body } else { &[] };
             let begun = Instant::now();
             let answer = client.send_reusing(&Request::new(&self.method, &path).body(body), buffer);
-            SLOWEST_MICROS.fetch_max(begun.elapsed().as_micros() as u64, Ordering::Relaxed);
+            durations.push(begun.elapsed().as_micros());
             buffer = answer.inspect_err(|_| IS_OVER.store(true, Ordering::Relaxed))?.body;
             if self.method == "GET" && buffer.len() != self.body.len() {
                 return Err(format!("{path} has {} bytes", buffer.len()).into());
             }
-            count += 1;
         }
-        Ok(count)
+        DURATIONS_US.lock().expect("no client panics").extend(&durations);
+        Ok(durations.len() as u64)
     }
 }

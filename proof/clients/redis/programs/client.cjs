@@ -1,4 +1,4 @@
-// Node's clients for clients.py and jobs.py, which describe the arguments.
+// Node's clients for clients.py, jobs.py and benches/redis/loads.py, which describe the arguments.
 // It is CommonJS, since modules ignore NODE_PATH.
 
 const assert = require("node:assert/strict");
@@ -73,8 +73,26 @@ async function work() {
   await new Worker(name, async (job) => console.log(job.name), options).on("error", console.error).run();
 }
 
+/** Prints how many jobs a second are added and completed. Each completed job makes room for a new one. */
+async function rate() {
+  const ms = 1000 * Number(process.argv[3]);
+  const queue = new Queue(name, { connection });
+  const add = () => queue.add("job", { text: "x".repeat(100) }, { removeOnComplete: 1000 });
+  let completed = 0;
+  new Worker(name, async () => {}, { connection, concurrency: 50 }).on("completed", async () => {
+    completed += 1;
+    await add();
+  });
+  await queue.drain();
+  await Promise.all(Array.from({ length: 500 }, add));
+  await sleep(ms / 6);
+  const before = completed;
+  await sleep(ms);
+  console.log((1000 * (completed - before)) / ms);
+}
+
 /** @type {Record<string, () => Promise<void>>} */
-const roles = { "node-redis": checkNodeRedis, bullmq: checkBullmq, produce, work };
+const roles = { "node-redis": checkNodeRedis, bullmq: checkBullmq, produce, work, rate };
 // Node also exits when nothing is left that could settle a promise.
 process.exitCode = 1;
 roles[process.argv[2] ?? ""]?.().then(() => process.exit(0));
