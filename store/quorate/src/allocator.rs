@@ -17,7 +17,7 @@ const REPEAT_MS: u64 = 10_000;
 
 /// A process is quiet once it has used less than a tenth of a core for this long. By then its last writes
 /// are in checkpoints, and their log entries are freed.
-const QUIET_MS: u64 = 8_000;
+const QUIET_MS: u64 = 12_000;
 
 /// A quiet process is trimmed if it has grown by this much.
 const QUIET_GROWTH_BYTES: u64 = 16 << 20;
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn a_process_is_trimmed_once_after_a_burst_and_repeatedly_near_its_limit() {
         assert_eq!(trims(|second| (10 * second, 50)), []);
-        assert_eq!(trims(|second| (10 * second.min(20), if second <= 20 { 50 } else { 1 })), [28]);
+        assert_eq!(trims(|second| (10 * second.min(20), if second <= 20 { 50 } else { 1 })), [32]);
         assert_eq!(trims(|_| (800, 50)), [1, 12, 23, 34]);
     }
 }

@@ -44,6 +44,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How often to check whether a checkpoint is due, once the state has stopped changing but is not saved yet.
 const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 
+/// While all replicas keep up, a group retains the log entries of this many election timeouts.
+pub const RETAINED_TIMEOUTS: u32 = 4;
+
 /// A compaction visits at most this many keys, and removes at most this many records, each time it holds the
 /// state's lock.
 const COMPACT_STEP: usize = 500;
@@ -101,6 +104,7 @@ pub fn start(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>) {
         machine: Arc::clone(machine),
         saved,
         saved_at: Instant::now(),
+        is_log_retained: false,
         seen: saved,
         is_polling: false,
         delay: CompactionDelay::default(),
@@ -116,6 +120,8 @@ struct Checkpointer {
     machine: Arc<dyn AnyMachine>,
     saved: Progress,
     saved_at: Instant,
+    /// True while the log may have entries that were too new to be removed at the last checkpoint.
+    is_log_retained: bool,
     /// How far the state had advanced when this task last checked whether a checkpoint is due.
     seen: Progress,
     /// True while the task checks the state every `CHECK_INTERVAL`. False once the state has stopped
@@ -173,15 +179,27 @@ impl Checkpointer {
             let applied = checkpoint(replica).ok()?;
             self.saved = Progress { applied, ..progress };
             self.saved_at = Instant::now();
+            self.is_log_retained = true;
             if has_compacted && machine.shrinks_file() {
                 shrink_if_nearly_empty(replica, machine);
             }
         } else if !has_changed && !has_more {
             self.is_polling = false;
             let saving = (progress != self.saved).then_some(remaining.min(QUIET_INTERVAL));
-            return saving.or(is_delayed.then_some(QUIET_INTERVAL));
+            return saving.or(is_delayed.then_some(QUIET_INTERVAL)).or_else(|| self.release_log());
         }
         Some(CHECK_INTERVAL)
+    }
+
+    /// Reports the last checkpoint again once its entries are old enough to be removed, since an idle group
+    /// takes no further one. Returns the delay until then.
+    fn release_log(&mut self) -> Option<Duration> {
+        let timeout = Duration::from_millis(self.replica.node.config.election_timeout_ms);
+        let remaining = ((RETAINED_TIMEOUTS + 1) * timeout).checked_sub(self.saved_at.elapsed());
+        if remaining.is_none() && std::mem::take(&mut self.is_log_retained) {
+            self.replica.orderer().checkpointed(Index(self.saved.applied));
+        }
+        remaining.filter(|_| self.is_log_retained)
     }
 }
 

@@ -32,9 +32,6 @@ const SMALL_ENTRY_BYTES: usize = 256;
 /// A group retains entries for lagging followers up to the memory limit divided by this number.
 const RETAINED_DIVISOR: u64 = 128;
 
-/// While all replicas keep up, a group retains the entries of this many election timeouts.
-const RETAINED_TIMEOUTS: u32 = 4;
-
 /// A replica with its tasks.
 pub struct RunningGroup {
     pub replica: Arc<Replica>,
@@ -182,7 +179,7 @@ fn limits(config: &Config, is_first: bool, is_first_leader: bool) -> Limits {
         retain_bytes: Limits::default()
             .retain_bytes
             .min((config.memory_limit().0 / RETAINED_DIVISOR) as usize),
-        retain_unneeded_ticks: Some(u64::from(RETAINED_TIMEOUTS * election_ticks)),
+        retain_unneeded_ticks: Some(u64::from(checkpoint::RETAINED_TIMEOUTS * election_ticks)),
         single_voter_ticks: 4 * election_ticks,
         // The randomized election timeout is at most `2 * election_ticks`. With that many extra ticks, the
         // replica is sure to campaign on its first tick.

@@ -11,8 +11,6 @@ use crate::{Edit, Type, Value, allocation};
 /// An edit that removes or overwrites more than this keeps a before-image, which need not copy those bytes.
 const MAX_REMOVED_ELEMENTS: usize = 32;
 const MAX_ELEMENT_BYTES: usize = 4 << 10;
-/// Beyond this size, or that of the value, a before-image covers the rest of the interval.
-const MAX_BYTES: usize = 1 << 20;
 /// The room for the first inverse, which is the only one in most scripts.
 const FIRST_BYTES: usize = 48;
 
@@ -34,10 +32,10 @@ impl Inverses {
     }
 
     /// Adds what undoes an edit that is about to be applied to `record`. Returns false if the edit needs a
-    /// before-image instead.
+    /// before-image instead, or if that would be no larger.
     pub fn add(&mut self, record: &Record, edit: Edit<'_>) -> bool {
         let len = self.0.len();
-        let is_added = len < MAX_BYTES.min(record.memory()) && self.invert(record.entry().value, edit);
+        let is_added = len < record.memory() && self.invert(record.entry().value, edit);
         if !is_added {
             self.0.truncate(len);
         }

@@ -23,6 +23,9 @@ const SHARING_SLOTS: usize = 32;
 const IDLE_IMAGES: usize = 1024;
 /// A value smaller than this is freed at once.
 const GARBAGE_BYTES: usize = 256 << 10;
+/// Once an interval's inverses are charged this much, its further edits keep before-images. A key's image
+/// never exceeds its value, but its inverses come on top of that.
+const MAX_INVERSE_BYTES: usize = 4 << 20;
 /// The estimated size of the tree nodes that the first edit of a large value copies.
 pub(super) const PATH_BYTES: usize = 4096;
 
@@ -88,6 +91,7 @@ pub(super) struct History {
     /// ones, and are numbered from 0.
     interval: HashTable<usize>,
     interval_len: usize,
+    interval_inverse_bytes: usize,
     /// Among the keys that hash to each slot, the position of the last before-image that shares tree nodes.
     shared_at: [u64; SHARING_SLOTS],
     /// The position of the last change among the keys that hash to each slot.
@@ -104,6 +108,7 @@ impl History {
     pub fn begin_interval(&mut self) {
         self.interval.clear();
         self.interval_len = 0;
+        self.interval_inverse_bytes = 0;
         if self.interval.capacity() > IDLE_IMAGES {
             self.interval = HashTable::new();
         }
@@ -138,12 +143,13 @@ impl History {
     /// The key must have no before-image in this interval. The edit copies about `copied` bytes if an earlier
     /// one shares its nodes.
     pub fn keep_inverse(&mut self, key: Key<'_>, record: &Record, edit: Edit<'_>, copied: usize) -> bool {
-        if !Inverses::suit(record) {
+        if !Inverses::suit(record) || self.interval_inverse_bytes >= MAX_INVERSE_BYTES {
             return false;
         }
         let index = self.last_undo(key).unwrap_or_else(|| {
             let inverses = Inverses::new(key.name);
             let memory = inverses.memory();
+            self.interval_inverse_bytes += memory + size_of::<Undo>();
             self.push(Image::Inverses { db: key.db, hash: key.hash, inverses }, memory);
             self.undos.len() - 1
         });
@@ -158,6 +164,7 @@ impl History {
         }
         *memory += bytes;
         self.memory += bytes;
+        self.interval_inverse_bytes += bytes;
         is_kept
     }
 

@@ -11,7 +11,7 @@ use crate::items::{Item, Run};
 
 const LEAF_BYTES: usize = 1024;
 const LEAF_ITEMS: usize = 48;
-/// The sizes of leaves differ by this much, unless they are tiny or have one large item.
+/// The size of a leaf is a multiple of this, if its items are so small that the rest may take one.
 const SIZE_STEP: usize = 64;
 const CACHE_LINE_BYTES: usize = 64;
 
@@ -24,8 +24,8 @@ pub(super) fn is_sparse(bytes: usize, len: usize) -> bool {
     fits(bytes + LEAF_BYTES / 4, len + LEAF_ITEMS / 4)
 }
 
-fn capacity_for(bytes: usize) -> usize {
-    if (SIZE_STEP..LEAF_BYTES).contains(&bytes) { bytes.next_multiple_of(SIZE_STEP) } else { bytes }
+fn capacity_for(bytes: usize, len: usize) -> usize {
+    if (SIZE_STEP..SIZE_STEP * len).contains(&bytes) { bytes.next_multiple_of(SIZE_STEP) } else { bytes }
 }
 
 /// Reads a leaf in a loop so short that the processor's cache misses overlap. In a scan of the items, each
@@ -45,7 +45,7 @@ impl Tree {
     pub(super) fn leaf(before: &[u8], item: Option<Item<'_>>, after: &[u8], len: usize) -> Tree {
         let item_end = before.len() + item.map_or(0, Item::packed_len);
         let bytes = item_end + after.len();
-        let mut buffer: Arc<[u8]> = repeat_n(0, capacity_for(bytes)).collect();
+        let mut buffer: Arc<[u8]> = repeat_n(0, capacity_for(bytes, len)).collect();
         let out = Arc::make_mut(&mut buffer);
         out[..before.len()].copy_from_slice(before);
         item.inspect(|item| item.pack_into(&mut out[before.len()..]));
@@ -69,7 +69,7 @@ impl Tree {
             Some(item) if !fits(bytes, len) => return self.overflow(gap, item, len),
             _ => {
                 if let Node::Leaf(buffer) = &mut self.node
-                    && (bytes..=capacity_for(bytes) + SIZE_STEP).contains(&buffer.len())
+                    && (bytes..=capacity_for(bytes, len) + SIZE_STEP).contains(&buffer.len())
                     && let Some(out) = Arc::get_mut(buffer)
                 {
                     if new_end != gap.end {

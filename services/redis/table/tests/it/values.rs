@@ -128,6 +128,24 @@ fn the_inverses_of_one_interval_do_not_outgrow_the_value() {
     assert!(table.undo_memory() < 4 * table.memory(), "{}", table.undo_memory());
 }
 
+/// The limits of scripts and transactions rely on this.
+#[test]
+fn undoing_an_interval_takes_little_more_memory_than_its_values() {
+    let mut table = Table::new(SEED);
+    let fill = |table: &mut Table, key: &[u8], byte| {
+        (0..66).for_each(|field| {
+            table.write(0, key, Edit::SetField { field: &name(field), value: &[byte; 1000] })
+        });
+    };
+    for key in (0..300).map(name) {
+        table.write(0, &key, Edit::Create(Type::Hash));
+        fill(&mut table, &key, 1);
+    }
+    commit(&mut table);
+    (0..300).for_each(|key| fill(&mut table, &name(key), 2));
+    assert!(table.undo_memory() < table.memory() + (3 << 20), "{}", table.undo_memory());
+}
+
 #[test]
 fn members_with_one_score_and_a_long_common_prefix_are_sorted() {
     let member = |number: u64| [&[b'x'; 23][..], &b"\0\0x"[..number as usize % 4], &name(number)].concat();
