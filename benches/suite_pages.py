@@ -138,7 +138,8 @@ def outdated() -> dict[pathlib.Path, str]:
             title = " beside ".join(sides(*present[0])) + ": more is better"
             texts[ROOT / f"docs/figures/bench-{name}.svg"] = plot(title, rows)
             blocks[f"plot of {name}"] = f"![{title}](figures/bench-{name}.svg)"
-    for page, parts in ("docs/benchmarks.md", blocks), ("README.md", {"headlines": headlines(results)}):
+    of_readme = {"headlines": headlines(results), "plot of stack": blocks["plot of stack"].replace("(figures/", "(docs/figures/")}
+    for page, parts in ("docs/benchmarks.md", blocks), ("README.md", of_readme):
         texts[ROOT / page] = filled(ROOT / page, parts)
     return {path: text for path, text in texts.items() if not path.exists() or path.read_text() != text}
 

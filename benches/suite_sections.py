@@ -100,6 +100,7 @@ class Run:
 
 
 def whole_stack(run: Run) -> None:
+    isolate()
     options = run.options
     starts = [
         lambda: stacks.quorate(options.program),
@@ -110,8 +111,8 @@ def whole_stack(run: Run) -> None:
         with start() as stack:
             run.record(side, "start", seconds=time.monotonic() - begun)
             with stack_load.connected(stack, options.valkey) as load:
-                # Kafka's JVMs need minutes to compile its code.
-                load.round(run.size((60, 180)[side], 1))
+                # Kafka's JVMs need minutes to compile its code, and memory needs as long to level off.
+                load.round(run.size(180, 1))
                 for _ in run.rounds():
                     p99s, percent = stack.busy_with(lambda: load.round(run.long_seconds))
                     run.record(side, "load", memory=stack.resident_mb(), cpu=percent)
@@ -374,7 +375,7 @@ def key_memory(run: Run) -> None:
     options = cache_servers.Options(binary=run.options.program, valkey=run.options.valkey)
     for side, start in run.turns([lambda: cache_servers.Cluster(options), lambda: cache_servers.Valkey(options)]):
         with start() as servers:
-            run.record(side, "key", memory=cache_loads.bytes_per_key(options, servers, *run.size((1_000_000, 12), (50_000, 0))))
+            run.record(side, "key", memory=cache_loads.bytes_per_key(options, servers, *run.size((1_000_000, 15), (50_000, 0))))
 
 
 def jobs(run: Run) -> None:
@@ -479,8 +480,8 @@ SECTIONS = {
     "mirror": Section(mirrors, "nginx", 65),
     "recovery": Section(failures, "etcd", 25),
     "collections": Section(large_values, "Valkey", 180),
-    "memory": Section(key_memory, "Valkey", 110),
-    "stack": Section(whole_stack, "etcd MinIO Kafka Valkey", 690),
+    "memory": Section(key_memory, "Valkey", 130),
+    "stack": Section(whole_stack, "etcd MinIO Kafka Valkey", 810),
     "bulk": Section(bulk_records, "Kafka", 400, disk_gb=25),
     "backlog": Section(backlog, "RabbitMQ", 200),
     "kafka": Section(topics, "Kafka", 810, 90, disk_gb=35),

@@ -155,7 +155,7 @@ def overhead(options: Options) -> None:
     keys = options.scaled(1_000_000)
 
     def measure(servers: Cache, _: int) -> float:
-        return bytes_per_key(options, servers, keys, options.scaled(12)) - KEY_BYTES - VALUE_BYTES
+        return bytes_per_key(options, servers, keys, options.scaled(15)) - KEY_BYTES - VALUE_BYTES
 
     valkey = measured(Valkey(options), measure)
     for durability in ("none", "sync"):

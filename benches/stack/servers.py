@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 from proof.clients.kafka import servers as kafka
+from proof.clients.mirror.network import ip
 from proof.clients.processes import SERVERS, Server, counter, cpu_seconds, free_ports, program, run, until, url
 from proof.clients.redis.kits import Link
 from proof.clients.s3 import servers as s3
@@ -80,16 +81,20 @@ def quorate(binary: str, has_retention: bool = True) -> Iterator[Stack]:
 
 
 class ReplicatedMinio(s3.Minio):
-    """Three processes with one folder each. An object has two shards of data and one of parity."""
+    """Three processes with one folder each. An object has two shards of data and one of parity.
+
+    In a container, MinIO refuses peers on loopback addresses. So this needs a network namespace of its own.
+    """
+
+    ADDRESS = "10.0.0.1"
 
     def __init__(self, minio: str) -> None:
         super().__init__(minio)
+        ip(f"address add {self.ADDRESS}/32 dev lo")
         self.s3_ports = free_ports(SERVERS)
-        folders = [f"{url(port)}{self.folder}/disk{port}" for port in self.s3_ports]
-        self.commands = [
-            [minio, "server", "--quiet", f"--address=127.0.0.1:{port}", f"--certs-dir={self.folder}/certs", *folders]
-            for port in self.s3_ports
-        ]
+        folders = [f"http://{self.ADDRESS}:{port}{self.folder}/disk{port}" for port in self.s3_ports]
+        flags = ["--quiet", f"--certs-dir={self.folder}/certs"]
+        self.commands = [[minio, "server", *flags, f"--address=:{port}", *folders] for port in self.s3_ports]
 
 
 class ValkeyWithSentinels(Servers):
@@ -126,7 +131,7 @@ def brokers_with_topic(jars: pathlib.Path) -> Iterator[kafka.Kafka]:
 
 @contextlib.contextmanager
 def peers(client: str, etcd: str, minio: str, jars: pathlib.Path, valkey: str) -> Iterator[Stack]:
-    """Starts the four systems at the same time. `client` is the program quorate."""
+    """Starts the four systems at the same time. `client` is the program quorate. The caller must have called `isolate`."""
     keys = Etcd([etcd, COMPACTION], client)
     objects = ReplicatedMinio(minio)
     cache = ValkeyWithSentinels(valkey)

@@ -46,9 +46,9 @@ class Bound:
 
 # Sizes rise and fall with checkpoints and sweeps, so their peaks are compared. One slow sync can decide a round's p99.
 BOUNDS = {
-    "memory, MB": Bound(max, 1.1),
-    "disk, MB": Bound(max, 1.1),
-    "descriptors": Bound(max, 1.1),
+    "memory, MB": Bound(max, 1.05),
+    "disk, MB": Bound(max, 1.05),
+    "descriptors": Bound(max, 1, addend=3),
     **{f"{protocol}: p99, ms": Bound(statistics.median, 1.5, addend=2) for protocol in PROTOCOLS},
 }
 
@@ -58,9 +58,10 @@ def growing(rounds: Sequence[Sequence[float]]) -> list[str]:
 
 
 def check_planted_growth() -> None:
-    """Each figure in turn grows, while the others only rise and fall."""
+    """Each figure in turn grows steadily: a size by a fifth, and a delay twentyfold. The others only rise and fall."""
     for leaking in BOUNDS:
-        rounds = [[100 + 20 * (minute % 4) + (minute * minute / 3 if name == leaking else 0) for name in BOUNDS] for minute in range(30)]
+        growth = 2000 if "p99" in leaking else 20
+        rounds = [[100 - 5 * (minute % 5) + (name == leaking) * growth * minute / 30 for name in BOUNDS] for minute in range(30)]
         require(growing(rounds) == [leaking], f"a planted growth of `{leaking}` is not found, or not alone")
 
 

@@ -1,4 +1,4 @@
-"""The namespaces of benches/mirror/speed.py and clients.py: a set for the whole run, and a network for each host in it."""
+"""The namespaces of benchmarks and of clients.py: a set for the whole run, and a network for each host in it."""
 
 import contextlib
 import ctypes
