@@ -7,7 +7,7 @@ use tokio::time::{Sleep, sleep_until};
 
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Sleeps until the next multiple of `period`. That may come at once, so this is no timeout.
+/// Sleeps until the next multiple of `period`. That may come at once, so this is not a timeout.
 pub fn next_period(period: Duration) -> Sleep {
     sleep_until((*ORIGIN + next_multiple(ORIGIN.elapsed(), period)).into())
 }

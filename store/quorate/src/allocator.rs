@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_process_is_trimmed_once_after_a_burst_and_repeatedly_near_its_limit() {
-        assert_eq!(trims(|second| (10 * second, 50)), []);
+        assert!(trims(|second| (10 * second, 50)).is_empty());
         assert_eq!(trims(|second| (10 * second.min(20), if second <= 20 { 50 } else { 1 })), [32]);
         assert_eq!(trims(|_| (800, 50)), [1, 12, 23, 34]);
     }
