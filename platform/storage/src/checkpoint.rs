@@ -36,6 +36,14 @@ use crate::verification::{Progress, guard_write};
 /// The approximate number of bytes that the removal of a record makes redb write.
 const REMOVAL_BYTES: u64 = 256;
 
+/// The same for a record that has its page to itself, whose removal changes only a parent. Such removals
+/// should share few slices: after the first slice, each page that redb reads makes it search its whole write
+/// buffer for one to evict.
+const PAGE_REMOVAL_BYTES: u64 = 8;
+
+/// No two records of this size fit into one of redb's pages.
+const MIN_LONE_RECORD_BYTES: usize = 2 << 10;
+
 /// Removals share a scan if their revisions differ by at most this much. It reads the records between them.
 const MAX_SCANNED_GAP: u64 = 4;
 
@@ -202,21 +210,28 @@ fn write_pages<'a>(
 fn write_slice<'a>(
     txn: &WriteTransaction,
     slice_bytes: u64,
-    removed: impl Iterator<Item = Revision>,
+    mut removed: impl Iterator<Item = Revision>,
     added: impl Iterator<Item = (Revision, &'a Record)>,
     (tally, on_removal): (&mut Tally, &mut OnRemoval<'_>),
 ) -> Result<bool, redb::Error> {
     let mut table = txn.open_table(database::RECORDS)?;
     // Removals come first: after an unfinished load of a snapshot was discarded, new records reuse the
     // revisions of the discarded records.
-    let removed = Vec::from_iter(removed.take(slice_bytes.div_ceil(REMOVAL_BYTES) as usize));
-    remove(&mut table, &removed, &mut |key, value| {
-        tally.remove(Kind::Record, key, layout::seal_of(value), layout::stored_bytes(value));
-        on_removal(key, value);
-    })?;
-    let mut written = removed.len() as u64 * REMOVAL_BYTES;
-    if written >= slice_bytes {
-        return Ok(true);
+    let mut written = 0;
+    loop {
+        let fitting = (slice_bytes - written).div_ceil(REMOVAL_BYTES) as usize;
+        let batch = Vec::from_iter(removed.by_ref().take(fitting));
+        remove(&mut table, &batch, &mut |key, value| {
+            tally.remove(Kind::Record, key, layout::seal_of(value), layout::stored_bytes(value));
+            on_removal(key, value);
+            written += if value.len() >= MIN_LONE_RECORD_BYTES { PAGE_REMOVAL_BYTES } else { REMOVAL_BYTES };
+        })?;
+        if written >= slice_bytes {
+            return Ok(true);
+        }
+        if batch.len() < fitting {
+            break;
+        }
     }
     // New records have the highest revisions, so redb can append them without searching.
     let mut cursor = table.upper_bound_mut(Bound::<u128>::Unbounded)?;

@@ -74,6 +74,23 @@ fn a_large_checkpoint_is_synced_in_portions_of_two_mebibytes() {
     assert_eq!(portions.max().map(|bytes| bytes >> 20), Some(2));
 }
 
+/// The removals take several slices, whose length depends on the sizes of the records.
+#[test]
+fn a_checkpoint_makes_all_its_removals() {
+    let disk = Disk::default();
+    let mut store = Store::with_backend("disk", disk.clone(), &options()).unwrap();
+    let value = |main| vec![0; if main % 1500 < 1000 { 2100 } else { 10 }];
+    (1..=4000).for_each(|main| store.insert(rev(main, 0), put(main, value(main))));
+    store.set_meta(&Meta { revision: 4000, ..Meta::default() });
+    store.checkpoint(true).unwrap();
+    store.remove(&Vec::from_iter((1..=4000).filter(|main| main % 100 != 0).map(|main| rev(main, 0))));
+    fill(&mut store, 300);
+    let expected = contents(&store);
+    store.checkpoint(true).unwrap();
+    let reopened = Store::with_backend("disk", disk.after_power_cut(|| false), &options()).unwrap();
+    assert!(expected.records.len() == 340 && contents(&reopened) == expected);
+}
+
 #[test]
 fn a_small_store_opens_with_one_sync_and_its_file_does_not_grow() {
     let disk = Disk::default();
