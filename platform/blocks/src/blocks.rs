@@ -221,6 +221,14 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
+    /// Like [`Blocks::read`], but through the page cache. That shows nothing about the disk, so it neither
+    /// raises nor clears a doubt. Returns `None` if the block is in doubt, and after any failure.
+    pub fn read_cached(&self, key: Key, offset: u32, length: u32) -> Option<Bytes> {
+        let (name, location) = self.lookup(&key).ok()?.sound()?;
+        let pack = Pack::open_read_only(&self.disk, name).ok()?;
+        pack.read_with(D::File::read_cached_at, &key, location, offset, length).ok()
+    }
+
     /// Clears the mark that a block is unreliable (*in doubt*). `data` is the whole block, and has passed its
     /// check. If the block may exist only in the page cache, it is first rewritten and synced.
     fn end_doubt(&self, name: PackName, location: Location, data: &Bytes) {

@@ -9,7 +9,7 @@ use crate::format::MAX_BLOCK_BYTES;
 pub(crate) const ALIGN_BYTES: usize = 4 << 10;
 
 /// Disk reads and writes smaller than this go through the page cache.
-pub(crate) const LARGE_BYTES: usize = 256 << 10;
+pub const MIN_DIRECT_BYTES: usize = 256 << 10;
 
 const POOLED_BYTES: usize = MAX_BLOCK_BYTES + ALIGN_BYTES;
 
@@ -26,7 +26,7 @@ pub(crate) struct Buffer {
 impl Buffer {
     /// Returns a buffer that may still hold the bytes of another block, so the caller must fill all of it.
     pub fn new(length: usize) -> Buffer {
-        if !(LARGE_BYTES..=MAX_BLOCK_BYTES).contains(&length) {
+        if !(MIN_DIRECT_BYTES..=MAX_BLOCK_BYTES).contains(&length) {
             return Buffer { memory: vec![0; length], start: 0, length };
         }
         let pooled = POOL.lock().unwrap_or_else(PoisonError::into_inner).pop();

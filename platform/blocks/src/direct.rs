@@ -1,10 +1,10 @@
-//! A pack (a file that holds many blocks) on the real file system. Large blocks are written and read with
-//! direct I/O, which bypasses the page cache.
+//! A pack (a file that holds many blocks) on the real file system. Large blocks are written with direct I/O,
+//! which bypasses the page cache. So are large reads of whole pages, unless the caller asks for the cache.
 //!
 //! If uploads went through the cache, they would evict the state files of all groups from it. One fdatasync
 //! would then also write many megabytes at once, while the log waits for the same disk. And if a scrub read
-//! through the cache, it would verify memory instead of the disk. The price is that a large object comes from
-//! the disk each time it is read. Where the file system refuses direct I/O, the cache is used.
+//! through the cache, it would verify memory instead of the disk. Where the file system refuses direct I/O,
+//! the cache is used.
 //!
 //! A sync fails if the file has been unlinked, because data written to it would be lost when the process
 //! ends.
@@ -19,7 +19,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use quorate_wal::{DiskFile, RealFile};
 
-use crate::buffer::{ALIGN_BYTES, Buffer, LARGE_BYTES};
+use crate::buffer::{ALIGN_BYTES, Buffer, MIN_DIRECT_BYTES};
 use crate::space::Space;
 
 #[cfg(target_os = "linux")]
@@ -50,7 +50,7 @@ impl PackFile {
         length: usize,
         transfer: impl FnOnce(&File) -> io::Result<()>,
     ) -> Option<io::Result<()>> {
-        if length < LARGE_BYTES || !(offset | length as u64).is_multiple_of(ALIGN_BYTES as u64) {
+        if length < MIN_DIRECT_BYTES || !(offset | length as u64).is_multiple_of(ALIGN_BYTES as u64) {
             return None;
         }
         let open = || {
@@ -78,11 +78,19 @@ impl DiskFile for PackFile {
         read.unwrap_or_else(|| self.cached.read_at(buffer, offset))
     }
 
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        self.cached.read_at(buffer, offset)
+    }
+
     fn write_at(&self, parts: &[Bytes], offset: u64) -> io::Result<()> {
         let [data] = parts else { return self.cached.write_at(parts, offset) };
-        let written = self.directly(offset, data.len(), |file| {
-            let mut aligned = Buffer::new(data.len());
-            aligned.as_mut().copy_from_slice(data);
+        // The padding is part of the block's extent, so no other block is there.
+        let padded_length = data.len().next_multiple_of(ALIGN_BYTES);
+        let written = self.directly(offset, padded_length, |file| {
+            let mut aligned = Buffer::new(padded_length);
+            let (content, padding) = aligned.as_mut().split_at_mut(data.len());
+            content.copy_from_slice(data);
+            padding.fill(0);
             file.write_all_at(aligned.as_ref(), offset)
         });
         written.unwrap_or_else(|| self.cached.write_at(parts, offset))

@@ -89,6 +89,7 @@ mod table;
 
 pub use append::Appended;
 pub use blocks::{Blocks, Options};
+pub use buffer::MIN_DIRECT_BYTES;
 #[cfg(unix)]
 pub use directory::{Directory, DiskBlocks};
 pub use error::BlockError;

@@ -62,6 +62,18 @@ impl<D: Disk> Pack<D> {
     /// Reads a byte range of a block, cut off at the block's end, and verifies the checksum of each 64 KiB
     /// piece that it touches. A mismatch is returned as an `InvalidData` error.
     pub fn read(&self, key: &Key, location: Location, offset: u32, length: u32) -> io::Result<Bytes> {
+        self.read_with(D::File::read_at, key, location, offset, length)
+    }
+
+    /// Like [`read`](Self::read), with the function that reads the block's bytes from the file.
+    pub fn read_with(
+        &self,
+        read_at: fn(&D::File, &mut [u8], u64) -> io::Result<()>,
+        key: &Key,
+        location: Location,
+        offset: u32,
+        length: u32,
+    ) -> io::Result<Bytes> {
         let end = offset.saturating_add(length).min(location.length) as usize;
         let start = offset as usize;
         if start >= end {
@@ -73,7 +85,7 @@ impl<D: Disk> Pack<D> {
         let first = start / PIECE_BYTES;
         let from = first * PIECE_BYTES;
         let mut data = Buffer::new(end.next_multiple_of(PIECE_BYTES).min(location.length as usize) - from);
-        self.file.read_at(data.as_mut(), u64::from(location.offset) + from as u64)?;
+        read_at(&self.file, data.as_mut(), u64::from(location.offset) + from as u64)?;
         if !piece_checksums(key, first, data.as_ref())
             .zip(&checksums[first..])
             .all(|(found, stored)| found == *stored)

@@ -306,6 +306,12 @@ impl Folders {
         result
     }
 
+    /// Like [`read`](Self::read), but through the page cache. After `None`, `read` finds out what is wrong.
+    pub fn read_cached(&self, key: Key, offset: u32, length: u32) -> Option<Bytes> {
+        let folder = self.all().nth(self.source_of(key)?)?;
+        folder.watchdog.watch(|| folder.blocks.read_cached(key, offset, length))
+    }
+
     /// Writes a block to the folder that has it already, or else to the one with the most free space for
     /// each write in progress. `has_room` says whether a folder may take a new block.
     ///

@@ -7,6 +7,7 @@
 mod disk;
 mod growth;
 mod host;
+mod recent_reads;
 mod scrub_file;
 mod watch;
 

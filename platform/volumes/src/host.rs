@@ -112,6 +112,12 @@ pub trait Host: Send + Sync {
     /// request was not sent, and with [`Error::OutcomeUnknown`] if no answer came.
     fn call(&self, member: u64, request: Request) -> Call;
 
+    /// Like `call` with a [`Request::Read`], for a download. The bytes may come from a cache, so they do not
+    /// show that the member's disk has the block.
+    fn download(&self, member: u64, block: BlockId, offset: u32, length: u32) -> Call {
+        self.call(member, Request::Read { block, offset, length })
+    }
+
     /// Writes a block, and waits until it is durable. Fails with [`Error::Full`] if the disk is full, or with
     /// [`Error::Unavailable`] if the disk fails.
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;

@@ -50,6 +50,11 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Fills `buffer` from `offset` on; an end of file before it is full is an error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
 
+    /// Like `read_at`, but goes through the page cache even where `read_at` bypasses it.
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        self.read_at(buffer, offset)
+    }
+
     /// Writes all `parts`, one after the other, from `offset` on.
     fn write_at(&self, parts: &[Bytes], offset: u64) -> io::Result<()>;
 

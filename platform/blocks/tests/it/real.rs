@@ -84,8 +84,8 @@ fn a_folder_that_is_moved_away_takes_nothing_and_what_replaces_it_is_not_touched
     blocks.write(key(2), b"two").unwrap();
 }
 
-/// Mixes both I/O paths: large page-aligned transfers bypass the page cache and reuse pooled buffers, and all
-/// others go through the cache.
+/// Mixes both I/O paths: large writes and large page-aligned reads bypass the page cache and reuse pooled
+/// buffers, and all others go through the cache.
 #[test]
 fn large_and_small_blocks_and_reads_mix() {
     let folder = tempfile::tempdir().unwrap();
@@ -95,6 +95,7 @@ fn large_and_small_blocks_and_reads_mix() {
         for (offset, length) in [(0, size), (size / 3, size / 2), (size - 1, 1)] {
             let read = blocks.read(key(number), offset as u32, length as u32).unwrap().unwrap();
             assert!(read == data(number, size)[offset..][..length], "{number}: {length} bytes at {offset}");
+            assert!(blocks.read_cached(key(number), offset as u32, length as u32) == Some(read));
         }
     };
     let blocks = open();
@@ -141,4 +142,35 @@ fn the_blocks_of_a_deleted_pack_are_not_relied_on() {
     std::fs::remove_file(folder.path().join(blocks.locate(key(0)).unwrap().0)).unwrap();
     assert_eq!([(); 2].map(|()| blocks.doubt_vanished_packs().unwrap()), [2, 0]);
     assert!(!blocks.contains(key(0)) && !blocks.contains(key(1)));
+}
+
+#[test]
+fn the_padding_of_a_large_block_has_no_bytes_of_another() {
+    let folder = tempfile::tempdir().unwrap();
+    let blocks = DiskBlocks::open_directory(folder.path(), CLUSTER).unwrap();
+    blocks.write(key(0), &vec![7; 1 << 20]).unwrap();
+    blocks.write(key(1), &vec![8; 300_000]).unwrap();
+    blocks.write(key(2), b"next").unwrap();
+    let (pack, padded) = blocks.locate(key(1)).unwrap();
+    let next = blocks.locate(key(2)).unwrap().1;
+    let file = std::fs::read(folder.path().join(pack)).unwrap();
+    assert_eq!(file[padded.end as usize..next.start as usize], [0; 3_104]);
+}
+
+#[test]
+fn a_cached_read_neither_raises_nor_clears_a_doubt() {
+    use std::os::unix::fs::FileExt;
+    let folder = tempfile::tempdir().unwrap();
+    let blocks = DiskBlocks::open_directory(folder.path(), CLUSTER).unwrap();
+    blocks.write(key(0), &vec![7; 1 << 20]).unwrap();
+    let (pack, offsets) = blocks.locate(key(0)).unwrap();
+    let file = std::fs::File::options().write(true).open(folder.path().join(pack)).unwrap();
+    let is_read_from_cache = || blocks.read_cached(key(0), 0, u32::MAX).is_some();
+    file.write_all_at(&[8], offsets.start).unwrap();
+    assert!(!is_read_from_cache() && blocks.contains(key(0)));
+    blocks.read(key(0), 0, u32::MAX).unwrap_err();
+    file.write_all_at(&[7], offsets.start).unwrap();
+    assert!(!is_read_from_cache() && !blocks.contains(key(0)));
+    blocks.read(key(0), 0, u32::MAX).unwrap();
+    assert!(is_read_from_cache());
 }

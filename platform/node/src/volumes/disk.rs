@@ -9,13 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_blocks::{BlockError, Capacity, MAX_BLOCK_BYTES, has_room, has_room_in_reserve};
+use quorate_blocks::{
+    BlockError, Capacity, MAX_BLOCK_BYTES, MIN_DIRECT_BYTES, has_room, has_room_in_reserve,
+};
 use quorate_config::Config;
 use quorate_disks::{Folders, device};
 use quorate_volumes::{BlockId, Error, FreeSpace};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use super::recent_reads::RecentReads;
 use crate::node::disk_limits::DiskLimits;
 use crate::node::{NodeContext, descriptors, threads};
 
@@ -42,6 +45,7 @@ pub struct Disk {
     writes: Semaphore,
     /// Limits the reads of each of several folders, so that a disk that hangs cannot take all threads.
     reads: Vec<Arc<Semaphore>>,
+    recent_reads: RecentReads,
     /// The directories that hold the log and the groups' state files.
     record_directories: Vec<PathBuf>,
     record_devices: [Option<u64>; 2],
@@ -57,6 +61,7 @@ impl Disk {
             runtime: runtime.clone(),
             writes: Semaphore::new(MAX_WRITES),
             reads: (0..folders.count()).map(|_| Arc::new(Semaphore::new(max_reads))).collect(),
+            recent_reads: RecentReads::default(),
             record_directories: config.wal_dir.iter().chain([&config.data_dir]).cloned().collect(),
             record_devices: [device(&config.data_dir), config.wal_dir.as_deref().and_then(device)],
             limits: Arc::clone(&node.disk_limits),
@@ -110,6 +115,19 @@ impl Disk {
             Err(BlockError::Damaged { .. }) => Err(Error::Damaged),
             Err(_) => Err(Error::Unavailable),
         }
+    }
+
+    /// Records a read for a download. Returns true if it should go through the page cache, which
+    /// [`read`](Self::read) would bypass.
+    pub fn admit_to_cache(&self, block: BlockId, offset: u32, length: u32) -> bool {
+        length as usize >= MIN_DIRECT_BYTES && self.recent_reads.record(block, offset)
+    }
+
+    pub async fn read_cached(&self, block: BlockId, offset: u32, length: u32) -> Option<Bytes> {
+        let source = self.folders.source_of(block.to_key());
+        self.run_read(source, move |folders| folders.read_cached(block.to_key(), offset, length))
+            .await
+            .ok()?
     }
 
     pub async fn remove(&self, removed: Vec<BlockId>) -> Result<(), Error> {

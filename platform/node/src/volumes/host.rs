@@ -13,7 +13,7 @@ use quorate_group::cluster::placement::Fitness;
 use quorate_kv::{Directory, DirectoryChange, GroupKind, Members};
 use quorate_protocol::NodeId;
 use quorate_volumes::{
-    BlockId, DiskState, Error, FreeSpace, Host, MemberState, Options, Owner, Request, Response,
+    BlockId, Call, DiskState, Error, FreeSpace, Host, MemberState, Options, Owner, Request, Response,
     ScrubPosition, Severity, Task, Volumes,
 };
 use tokio::runtime::Handle;
@@ -79,6 +79,15 @@ impl VolumeHost {
             state: Mutex::default(),
         });
         Volumes::new(host, Options::default())
+    }
+
+    /// Runs a call in a task of its own, so that it continues whether or not its answer is awaited.
+    fn spawn_call<F>(&self, call: impl FnOnce(Arc<VolumeHost>) -> F) -> Call
+    where
+        F: Future<Output = Result<Response, Error>> + Send + 'static,
+    {
+        let task = self.own.upgrade().map(|host| self.runtime.spawn(call(host)));
+        Box::pin(async { task.ok_or(Error::Unavailable)?.await.unwrap_or(Err(Error::OutcomeUnknown)) })
     }
 
     async fn check_room(&self, change: &DirectoryChange) -> Result<(), Error> {
@@ -156,17 +165,26 @@ impl Host for VolumeHost {
         self.cluster.node.peers.is_up(NodeId(member))
     }
 
-    fn call(&self, member: u64, request: Request) -> Task<'static, Result<Response, Error>> {
-        let host = self.own.upgrade();
-        let call = self.runtime.spawn(async move {
-            match host.ok_or(Error::Unavailable)? {
-                host if member == host.member() => {
-                    Volumes::new(host, Options::default()).serve(request).await
-                }
-                host => host.cluster.rpc.call::<BlockCalls>(member, &request).await?,
+    fn call(&self, member: u64, request: Request) -> Call {
+        self.spawn_call(move |host| async move {
+            match member == host.member() {
+                true => Volumes::new(host, Options::default()).serve(request).await,
+                false => host.cluster.rpc.call::<BlockCalls>(member, &request).await?,
             }
-        });
-        Box::pin(async { call.await.unwrap_or(Err(Error::OutcomeUnknown)) })
+        })
+    }
+
+    fn download(&self, member: u64, block: BlockId, offset: u32, length: u32) -> Call {
+        let request = Request::Read { block, offset, length };
+        if member != self.member() || !self.disk.admit_to_cache(block, offset, length) {
+            return self.call(member, request);
+        }
+        self.spawn_call(move |host| async move {
+            match host.disk.read_cached(block, offset, length).await {
+                Some(data) => Ok(Response::Data(data)),
+                None => host.call(member, request).await,
+            }
+        })
     }
 
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>> {

@@ -283,7 +283,9 @@ impl Volumes {
             Some(form) => self.start_ranges(&form, section, seen).map(Attempt::Ranges),
             None => {
                 let source = self.sources(section.block, seen).first().copied().unwrap_or(self.host.member());
-                Some(Attempt::Ranges([(source, self.start_read(source, section))].into()))
+                self.note_request(source);
+                let call = self.host.download(source, section.block, section.offset, section.length);
+                Some(Attempt::Ranges([(source, call)].into()))
             }
         };
         attempt.unwrap_or(Attempt::Skipped)
