@@ -13,9 +13,10 @@ use std::ops::Range;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
+use fast_md5::Md5;
 use http::HeaderMap;
 use quorate_files::{Checksum, Object, ObjectPart, Part};
-use s3s::crypto::{self, Checksum as _, Md5};
+use s3s::crypto::{self, Checksum as _};
 use s3s::{S3Result, s3_error};
 
 use self::crc::Crc;
@@ -161,8 +162,13 @@ impl Hasher {
 }
 
 /// Computes the ETag of an object that is not uploaded in parts.
-#[derive(Default)]
 pub struct ETagHasher(Md5);
+
+impl Default for ETagHasher {
+    fn default() -> Self {
+        ETagHasher(Md5::new())
+    }
+}
 
 impl ETagHasher {
     pub fn update(&mut self, data: &[u8]) {
@@ -177,7 +183,7 @@ impl ETagHasher {
 /// Hashes a body, and compares the results with the values that the client sends.
 #[derive(Default)]
 pub struct Verifier {
-    md5: Md5,
+    md5: ETagHasher,
     expected_md5: Option<Vec<u8>>,
     hasher: Option<(Algorithm, Hasher)>,
     /// Computes the default checksum (CRC64NVME) that is stored after the client's checksum of a part.
@@ -265,7 +271,7 @@ impl Verifier {
     }
 
     fn verify(self, trailers: Option<&HeaderMap>) -> S3Result<(String, Option<Checksum>)> {
-        let md5 = self.md5.finalize();
+        let md5 = self.md5.0.finalize();
         if let Some(expected) = self.expected_md5.filter(|expected| *expected != md5) {
             let error = s3_error!(BadDigest, "Content-MD5 is not that of the bytes that have arrived");
             return Err(error
@@ -296,7 +302,7 @@ impl Verifier {
 /// Returns `None` if a part's ETag is not hexadecimal.
 pub fn etag_of_parts(parts: &[(u32, String)]) -> Option<String> {
     let sums = parts.iter().map(|(_, etag)| from_hex(etag)).collect::<Option<Vec<_>>>()?;
-    Some(format!("{}-{}", hex(&Md5::checksum(&sums.concat())), parts.len()))
+    Some(format!("{}-{}", hex(&fast_md5::digest(&sums.concat())), parts.len()))
 }
 
 /// Splits a part's stored checksum into the client's checksum and the CRC64NVME appended to it, if any.

@@ -4,7 +4,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use quorate_s3_encryption::{Key, Mode};
-use s3s::crypto::{Checksum, Md5};
 use s3s::{S3Error, S3Result, s3_error};
 
 use super::Wanted;
@@ -52,7 +51,7 @@ pub fn customer_key(headers: &HeaderMap, names: [&str; 3], is_tls: bool) -> S3Re
         return Err(error.with("ArgumentName", SERVER_SIDE));
     }
     let key = Key::from_base64(key?).ok_or_else(|| invalid("a customer's key is 32 bytes in base64"))?;
-    if md5? != STANDARD.encode(Md5::checksum(key.secret())) {
+    if md5? != STANDARD.encode(fast_md5::digest(key.secret())) {
         return Err(invalid(format!("{} is not the MD5 of the key", names[2])));
     }
     Ok(Some(key))
