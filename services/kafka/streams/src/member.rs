@@ -62,7 +62,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::future::poll_fn;
-use core::sync::atomic::AtomicUsize;
+use core::sync::atomic::{AtomicBool, AtomicUsize};
 use core::task::Poll;
 
 use quorate_volumes::{Task, Volumes};
@@ -115,6 +115,8 @@ pub struct Streams {
     waiting_appends: Arc<AtomicUsize>,
     /// For each shard by number, the size of the batches that this member has admitted and not yet applied.
     admitted_bytes: Arc<[AtomicUsize]>,
+    /// For each shard by number, true while this member leads it and has more to offload than one round takes.
+    offload_backlogs: Arc<[AtomicBool]>,
     /// The leader of each added shard, as last found.
     added_leaders: Arc<[routing::RecentLeader]>,
 }
@@ -127,6 +129,7 @@ impl Streams {
             options,
             waiting_appends: Arc::default(),
             admitted_bytes: (0..MAX_SHARDS).map(|_| AtomicUsize::default()).collect(),
+            offload_backlogs: (0..MAX_SHARDS).map(|_| AtomicBool::default()).collect(),
             added_leaders: (SHARDS..MAX_SHARDS).map(|_| routing::RecentLeader::default()).collect(),
         }
     }

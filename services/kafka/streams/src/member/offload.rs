@@ -4,6 +4,7 @@
 //! fails in between, or the tail has changed, the blob is never listed, and the volumes remove it as garbage.
 
 use alloc::vec::Vec;
+use core::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use quorate_volumes::{Blob, Hints, Severity};
@@ -31,11 +32,12 @@ impl Streams {
 
     async fn run_offloads_of(&self, number: u8) {
         let host = self.volumes.host();
+        let has_backlog = &self.offload_backlogs[usize::from(number)];
         let mut pause_ms = MIN_PAUSE_MS;
         let mut last_failure = None;
         loop {
             let result = match self.shard(number) {
-                Ok(shard) if host.leads(shard.id) => shard.offload().await,
+                Ok(shard) if host.leads(shard.id) => shard.offload(has_backlog).await,
                 _ => Ok(0),
             };
             // A stale offload is not a failure: retention has trimmed the tail, or another member leads by
@@ -50,6 +52,7 @@ impl Streams {
             if result.is_ok_and(|segments| segments > 0) {
                 pause_ms = MIN_PAUSE_MS;
             } else {
+                has_backlog.store(false, Ordering::Relaxed);
                 host.next_period(pause_ms).await;
                 pause_ms = MAX_PAUSE_MS.min(2 * pause_ms);
             }
@@ -58,8 +61,9 @@ impl Streams {
 }
 
 impl Shard {
-    /// Offloads some of the tails that are due. Returns the number of new segments.
-    async fn offload(&self) -> Result<usize, Error> {
+    /// Offloads some of the tails that are due. Returns the number of new segments. Sets `has_backlog` if
+    /// the round is full, unless its segments are short ones of slow partitions.
+    async fn offload(&self, has_backlog: &AtomicBool) -> Result<usize, Error> {
         let options = &self.streams.options;
         let kept_bytes = self.allowance().map_or(u64::MAX, kept_bytes);
         let due = Query::Tails {
@@ -67,14 +71,26 @@ impl Shard {
             segment_bytes: options.segment_bytes,
             total_bytes: options.tails_bytes.min(kept_bytes),
         };
-        self.offload_tails(&due).await
+        let tails = self.tails(&due)?;
+        let bytes: usize = tails.iter().flat_map(|tail| &tail.batches).map(Bytes::len).sum();
+        let is_full = tails.len() == SEGMENTS_AT_ONCE as usize;
+        has_backlog.store(is_full && bytes as u64 >= 2 * options.segment_bytes, Ordering::Relaxed);
+        self.offload_all(tails).await
     }
 
     /// Offloads the tails that a query returns. Returns the number of new segments.
     pub(super) async fn offload_tails(&self, due: &Query) -> Result<usize, Error> {
-        let Answer::Tails(tails) = self.streams.host.query_local(self.id, due)? else {
-            return Err(Error::Internal);
-        };
+        self.offload_all(self.tails(due)?).await
+    }
+
+    fn tails(&self, due: &Query) -> Result<Vec<Tail>, Error> {
+        match self.streams.host.query_local(self.id, due)? {
+            Answer::Tails(tails) => Ok(tails),
+            _ => Err(Error::Internal),
+        }
+    }
+
+    async fn offload_all(&self, tails: Vec<Tail>) -> Result<usize, Error> {
         let written = join_all(tails, |tail| self.write_segment(tail)).await;
         let mut failure = written.iter().find_map(|result| result.as_ref().err().copied());
         let (offloads, hints): (Vec<Offload>, Vec<Hints>) = written.into_iter().flatten().unzip();

@@ -180,8 +180,8 @@ impl Streams {
         })
     }
 
-    /// Reads the shards one after the other, because they share the limit. A shard that fails is noted in
-    /// `failures`, so that later rounds do not wait for it again.
+    /// Queries the shards one after the other, because they share the limit, and then loads their segments
+    /// concurrently. A shard that fails is noted in `failures`, so that later rounds do not wait for it again.
     async fn fetch_round(
         &self,
         reads: Vec<(u8, Read)>,
@@ -189,12 +189,24 @@ impl Streams {
         failures: &mut [Option<Error>],
     ) -> Vec<Result<Fetched, Error>> {
         let mut all = unanswered(reads.len());
+        let mut unloaded = Vec::new();
         for (number, (positions, reads)) in divide(reads) {
             let Some(failure) = failures.get_mut(usize::from(number)) else { continue };
-            let results =
-                async { failure.map_or_else(|| self.shard(number), Err)?.fetch(reads, limit).await }.await;
-            *failure = results.as_ref().err().copied();
-            scatter(&positions, results, &mut all);
+            let shard = failure.map_or_else(|| self.shard(number), Err);
+            match async { shard?.begin_fetch(reads, limit).await }.await {
+                // Only loading shows whether this shard has the first batch, which may exceed the limit.
+                Ok(mut fetch) if limit.has_minimum => {
+                    scatter(&positions, Ok(fetch.load().await), &mut all);
+                    limit.has_minimum = fetch.limit.has_minimum;
+                }
+                Ok(fetch) => unloaded.push((positions, fetch)),
+                Err(error) => scatter(&positions, Err(*failure.insert(error)), &mut all),
+            }
+        }
+        let load =
+            |(positions, mut fetch): (Vec<usize>, ShardFetch)| async move { (positions, fetch.load().await) };
+        for (positions, results) in join_all(unloaded, load).await {
+            scatter(&positions, Ok(results), &mut all);
         }
         all
     }
@@ -274,28 +286,14 @@ impl Shard {
         }
     }
 
-    async fn fetch(&self, reads: Vec<Read>, limit: &mut Limit) -> Result<Vec<Result<Fetched, Error>>, Error> {
+    /// Finds what the reads return, and takes its size from `limit`. The segments' full sizes count, so that
+    /// the limit also bounds what is read from the disks.
+    async fn begin_fetch(self, reads: Vec<Read>, limit: &mut Limit) -> Result<ShardFetch, Error> {
         let found = self.find_all(reads.clone(), limit).await?;
-        let loaded_bytes: usize = found.iter().flatten().map(|found| found.data.bytes()).sum();
-        let left = limit.bytes.saturating_sub(loaded_bytes);
-        let load = |(read, found): (Read, Result<Found, Error>)| async move {
-            let Found { bounds, data, aborted } = found?;
-            let batches = self.load(data, read.offset..bounds.readable_offset(read.is_committed)).await?;
-            Ok(Fetched { bounds, batches, aborted })
-        };
-        let found: Vec<_> = reads.iter().copied().zip(found).collect();
-        let mut results: Vec<Result<Fetched, Error>> = join_all(found, load).await;
-        for (result, read) in results.iter_mut().zip(&reads) {
-            result.iter_mut().for_each(|fetched| limit.truncate(fetched, read.max_bytes as usize));
-        }
-        // A batch keeps its whole segment in memory until the consumer has read it, so copy small parts.
-        if results.iter().flatten().map(Fetched::bytes).sum::<usize>() < loaded_bytes / 4 * 3 {
-            let batches = results.iter_mut().flatten().flat_map(|fetched| &mut fetched.batches);
-            batches.for_each(|batch| *batch = Bytes::copy_from_slice(batch));
-        }
-        // The segments' full sizes count, so that the limit also bounds what is read from the disks.
-        limit.bytes = limit.bytes.min(left);
-        Ok(results)
+        let found_bytes = found.iter().flatten().map(|found| found.data.bytes()).sum();
+        let fetch = ShardFetch { shard: self, reads, found, found_bytes, limit: *limit };
+        limit.bytes = limit.bytes.saturating_sub(found_bytes);
+        Ok(fetch)
     }
 
     /// Serves one read linearizably, without loading its segments.
@@ -325,6 +323,38 @@ impl Shard {
             }
         }
         Ok(batches)
+    }
+}
+
+/// One shard's part of a fetch, whose segments have yet to be loaded.
+struct ShardFetch {
+    shard: Shard,
+    reads: Vec<Read>,
+    found: Vec<Result<Found, Error>>,
+    found_bytes: usize,
+    /// What the shards before this one have left of the fetch's limit.
+    limit: Limit,
+}
+
+impl ShardFetch {
+    async fn load(&mut self) -> Vec<Result<Fetched, Error>> {
+        let shard = &self.shard;
+        let load = |(read, found): (Read, Result<Found, Error>)| async move {
+            let Found { bounds, data, aborted } = found?;
+            let batches = shard.load(data, read.offset..bounds.readable_offset(read.is_committed)).await?;
+            Ok(Fetched { bounds, batches, aborted })
+        };
+        let found: Vec<_> = self.reads.iter().copied().zip(self.found.drain(..)).collect();
+        let mut results: Vec<Result<Fetched, Error>> = join_all(found, load).await;
+        for (result, read) in results.iter_mut().zip(&self.reads) {
+            result.iter_mut().for_each(|fetched| self.limit.truncate(fetched, read.max_bytes as usize));
+        }
+        // A batch keeps its whole segment in memory until the consumer has read it, so copy small parts.
+        if results.iter().flatten().map(Fetched::bytes).sum::<usize>() < self.found_bytes / 4 * 3 {
+            let batches = results.iter_mut().flatten().flat_map(|fetched| &mut fetched.batches);
+            batches.for_each(|batch| *batch = Bytes::copy_from_slice(batch));
+        }
+        results
     }
 }
 

@@ -44,3 +44,31 @@ fn the_limit_is_spent_in_the_order_of_the_request() {
         }
     }
 }
+
+#[test]
+fn the_segments_of_different_shards_are_loaded_concurrently() {
+    let mut runner = Runner::new(0, None);
+    let cluster = runner.cluster.clone();
+    let topic = runner.create("t", 12, &[]);
+    let partitions = Vec::from_iter((0..12).filter_map(|index| topic.partition(index)));
+    // Loading its blocks takes much longer than a query.
+    let batch = Batch { padding: 20_000, ..Batch::plain(0) }.sent();
+    for &(shard, partition) in &partitions {
+        let append = Append { partition, batch: batch.clone(), first_new_producer: 0, ticket: None };
+        assert!(runner.run(cluster.member(1).append(vec![(shard, append)]))[0].is_ok());
+    }
+    runner.pass(3 * SWEEP_MS);
+    let mut fetch_ms = |count: usize| {
+        let read = |&(shard, partition): &(u8, _)| {
+            (shard, Read { partition, offset: 0, max_bytes: 1 << 16, is_committed: false })
+        };
+        let begun_ms = cluster.elapsed_ms();
+        let fetched =
+            runner.run(cluster.member(1).fetch(partitions[..count].iter().map(read).collect(), 1 << 20));
+        assert!(fetched.iter().all(|it| it.as_ref().unwrap().bytes() == batch.len()));
+        cluster.elapsed_ms() - begun_ms
+    };
+    let one_ms = fetch_ms(1);
+    let all_ms = fetch_ms(12);
+    assert!(all_ms < 4 * one_ms, "{one_ms} ms for one shard, {all_ms} ms for all");
+}

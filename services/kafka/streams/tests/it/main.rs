@@ -20,6 +20,7 @@ mod limits;
 mod members;
 mod model;
 mod outbox;
+mod pacing;
 mod reader;
 mod recovery;
 mod settings;

@@ -1,0 +1,31 @@
+//! How a backlog of offloads slows down producers.
+
+use quorate_streams::Append;
+
+use crate::cluster::{Runner, SWEEP_MS};
+use crate::common::Batch;
+
+const LARGE_BYTES: usize = 256 << 10;
+
+#[test]
+fn only_large_appends_wait_for_a_backlog_and_not_for_long() {
+    let mut runner = Runner::new(0, None);
+    let cluster = runner.cluster.clone();
+    let (shard, partition) = runner.create("t", 1, &[]).partition(0).unwrap();
+    let append_ms = |runner: &mut Runner, padding: usize| {
+        let batch = Batch { padding, ..Batch::plain(0) }.sent();
+        let append = Append { partition, batch, first_new_producer: 0, ticket: None };
+        let begun_ms = cluster.elapsed_ms();
+        assert!(runner.run(cluster.member(1).append(vec![(shard, append)]))[0].is_ok());
+        cluster.elapsed_ms() - begun_ms
+    };
+    append_ms(&mut runner, 0);
+    let usual_ms = append_ms(&mut runner, 0);
+    // Each becomes a segment, and a round of four takes about a second.
+    (0..12).for_each(|_| _ = append_ms(&mut runner, 80_000));
+    runner.pass(1_500);
+    assert_eq!(append_ms(&mut runner, 0), usual_ms);
+    assert_eq!(append_ms(&mut runner, LARGE_BYTES), usual_ms + 100);
+    runner.pass(10 * SWEEP_MS);
+    assert_eq!(append_ms(&mut runner, LARGE_BYTES), usual_ms);
+}
