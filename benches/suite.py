@@ -30,7 +30,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from benches import suite_pages
 from benches.suite_pages import Result
-from benches.suite_sections import ROUNDS, SECTIONS, Options, Run
+from benches.suite_run import ROUNDS, Options, Run
+from benches.suite_sections import SECTIONS
 from proof.clients.amqp.servers import RABBITMQ
 from proof.clients.processes import QUORATE, ROOT, program, progress, run
 from proof.clients.s3.servers import load_generator

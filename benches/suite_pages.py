@@ -36,6 +36,8 @@ def store(name: str, result: Result) -> None:
 def sides(name: str, result: Result) -> list[str]:
     if name == "scale":
         return ["a million keys", "100,000 keys"]
+    if name == "tenfold":
+        return ["this much data", "a tenth of it"]
     if name == "stack":
         return ["Quorate", "four systems"]
     if name == "members":

@@ -4,19 +4,17 @@ import argparse
 import contextlib
 import dataclasses
 import io
-import json
 import math
 import pathlib
 import statistics
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import TypeVar
 
-from benches import members
+from benches import members, tenfold
 from benches.amqp import speed as amqp
 from benches.etcd import keyspaces, recovery
-from benches.etcd.side_by_side import ROUND_SECONDS, Report, Store, both
+from benches.etcd.side_by_side import Report, Store, both
 from benches.kafka import speed as kafka_speed
 from benches.kafka import sustained
 from benches.mirror import speed as mirror
@@ -26,6 +24,7 @@ from benches.redis import speed as cache
 from benches.s3 import speed as files
 from benches.stack import load as stack_load
 from benches.stack import servers as stacks
+from benches.suite_run import OURS, ROUNDS, THEIRS, Run
 from proof.clients.amqp import servers as brokers
 from proof.clients.kafka import servers as kafka
 from proof.clients.mirror.network import LOOPBACK, isolate, new_host
@@ -33,70 +32,9 @@ from proof.clients.mirror.servers import Nginx, Site
 from proof.clients.processes import SERVERS, progress
 from proof.clients.s3 import servers as files_servers
 
-OURS, THEIRS = range(2)
-ROUNDS = 3
-LONG_SECONDS = 30
-
 # Servers are replaced by new ones before they hold more than this.
 MOST_STORED_BYTES = 27 * 10**9
 MOST_OBJECTS = 400_000
-
-T = TypeVar("T")
-
-
-class Options(argparse.Namespace):
-    program: str
-    etcd: str
-    minio: str
-    valkey: str
-    jars: pathlib.Path
-    rabbitmq: pathlib.Path
-    quick: bool
-
-
-@dataclasses.dataclass
-class Run:
-    """The run of one section."""
-
-    options: Options
-    samples: pathlib.Path
-    long_rounds: int
-
-    def size(self, full: T, quick: T) -> T:
-        return quick if self.options.quick else full
-
-    @property
-    def seconds(self) -> float:
-        return self.size(ROUND_SECONDS, 0.2)
-
-    @property
-    def long_seconds(self) -> int:
-        return self.size(LONG_SECONDS, 1)
-
-    def rounds(self, count: int = ROUNDS) -> range:
-        return range(self.size(count, 1))
-
-    def turns(self, sides: Sequence[T], count: int = ROUNDS) -> Iterator[tuple[int, T]]:
-        """Yields both sides in each round. They take turns at going first."""
-        for number in self.rounds(count):
-            for side in number % 2, 1 - number % 2:
-                yield side, sides[side]
-
-    def record(self, side: int, load: str, **figures: float) -> None:
-        progress(f"{load}, {('quorate', 'peer')[side]}: " + ", ".join(f"{name} {it:,.2f}" for name, it in figures.items()))
-        with self.samples.open("a") as file:
-            for name, value in figures.items():
-                print(json.dumps([f"{load}.{name}", side, float(f"{value:.7g}")]), file=file)
-
-    def record_calls(self, side: int, load: str, report: Report) -> None:
-        self.record(side, load, rate=report["per_second"], cpu=report["cpu_us"], p99=report["latency_us"]["p99"] / 1e3)
-
-    def sustain(self, stores: Sequence[Store], name: str, load: str, seconds: int = 0, **flags: object) -> None:
-        for side, store in self.turns(stores, self.long_rounds):
-            report = store.sustained(load, seconds or self.long_seconds, **flags)
-            self.record_calls(side, name, report)
-            self.record(side, name, slowest=report["latency_us"]["max"] / 1e3, failed=sum(report["errors"].values()),
-                        compactions=report["compactions"])
 
 
 def whole_stack(run: Run) -> None:
@@ -265,6 +203,7 @@ def objects(run: Run) -> None:
         with starts[OURS]() as ours, starts[THEIRS]() as theirs:
             for servers in ours, theirs:
                 servers.load("put", load.clients, load.size_bytes, count, 600)
+                servers.load("get", load.clients, load.size_bytes, count, run.size(4, 1))
             for side, servers in run.turns([ours, theirs]):
                 report = servers.load("get", load.clients, load.size_bytes, count, run.size(2, 1))
                 run.record(side, f"get-{load.name}", **load.figures([report]))
@@ -475,6 +414,7 @@ SECTIONS = {
     "watches": Section(watches, "etcd", 45),
     "lists": Section(lists, "etcd", 65),
     "scale": Section(scale, None, 80),
+    "tenfold": Section(tenfold.measure, None, 330, disk_gb=25),
     "keyspaces": Section(idle_keyspaces, None, 75),
     "members": Section(cluster_sizes, None, 360),
     "mirror": Section(mirrors, "nginx", 65),
