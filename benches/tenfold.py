@@ -5,6 +5,7 @@ Each load gets the factor of its data, starts new servers, and yields the name a
 
 import os
 import pathlib
+import time
 from collections.abc import Iterator
 
 from benches.etcd.side_by_side import Store
@@ -24,6 +25,7 @@ Costs = Iterator[tuple[str, float]]
 
 
 def keys(run: Run, factor: int) -> Costs:
+    """The tool's own figure leaves out its listing of all keys before a round."""
     program = run.options.program
     count = factor * run.size(10_000, 100)
     loads: list[tuple[str, str, dict[str, object]]] = [("put", "put", {"value_bytes": 2048}), ("update", "kubernetes update", {})]
@@ -31,11 +33,11 @@ def keys(run: Run, factor: int) -> Costs:
         with Store([program, "serve"], program) as store:
             store.round(load, clients=256, key_space=count, total=count, **flags | ({"keys": "sequential"} if flags else {}))
             for _ in run.rounds():
-                yield name, store.sustained(load, run.size(4, 1), clients=256, key_space=count, **flags)["cpu_us"]
+                yield name, store.sustained(load, run.size(4, 1), clients=256, key_space=count, **flags)["server_cpu_us_per_op"]
 
 
 def objects(run: Run, factor: int) -> Costs:
-    """The PUTs overwrite the first objects."""
+    """All requests go to the first objects, so that the page cache can hold them on both sides."""
     count = run.size(16, 2)
     with files_servers.Quorate(run.options.program) as servers:
 
@@ -44,10 +46,9 @@ def objects(run: Run, factor: int) -> Costs:
             return 1e3 * report["cpu_seconds"] / report["count"]
 
         cost("put", factor * count, 600)
-        # A block enters the page cache of each member with its second download there.
-        cost("get", factor * count, run.size(2 * factor, 1))
+        cost("get", count, run.size(3, 1))
         for _ in run.rounds():
-            yield "get-large", cost("get", factor * count, run.size(2, 1))
+            yield "get-large", cost("get", count, run.size(2, 1))
         for _ in run.rounds():
             yield "put-large", cost("put", count, 600)
 
@@ -93,8 +94,8 @@ def cache_keys(run: Run, factor: int) -> Costs:
                     processes.run(options.load(port, *flags))
                     yield "set", 1e6 * (servers.cpu_seconds() - before) / requests
                 else:
-                    seconds = run.size(3, 1)
-                    done = cache_loads.jobs_per_second(port, seconds) * seconds
+                    begun = time.monotonic()
+                    done = cache_loads.jobs_per_second(port, run.size(3, 1)) * (time.monotonic() - begun)
                     yield "jobs", 1e6 * (servers.cpu_seconds() - before) / done
 
 

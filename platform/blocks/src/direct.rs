@@ -1,5 +1,5 @@
-//! A pack (a file that holds many blocks) on the real file system. Large blocks are written with direct I/O,
-//! which bypasses the page cache. So are large reads of whole pages, unless the caller asks for the cache.
+//! A pack (a file that holds many blocks) on the real file system. Large blocks are written and read with
+//! direct I/O, which bypasses the page cache, unless a reader asks for the cache.
 //!
 //! If uploads went through the cache, they would evict the state files of all groups from it. One fdatasync
 //! would then also write many megabytes at once, while the log waits for the same disk. And if a scrub read
@@ -74,7 +74,18 @@ impl DiskFile for PackFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let read = self.directly(offset, buffer.len(), |file| file.read_exact_at(buffer, offset));
+        let padded_length = buffer.len().next_multiple_of(ALIGN_BYTES);
+        let read = self.directly(offset, padded_length, |file| {
+            if padded_length == buffer.len() {
+                return file.read_exact_at(buffer, offset);
+            }
+            // The last block of a pack may lack its padding, so the read may be short.
+            let mut aligned = Buffer::new(padded_length);
+            let length = file.read_at(aligned.as_mut(), offset)?.min(buffer.len());
+            let (read, rest) = buffer.split_at_mut(length);
+            read.copy_from_slice(&aligned.as_ref()[..length]);
+            self.cached.read_at(rest, offset + length as u64)
+        });
         read.unwrap_or_else(|| self.cached.read_at(buffer, offset))
     }
 

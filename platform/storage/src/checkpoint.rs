@@ -15,6 +15,10 @@
 //! writes each page, reads it back for the checksum, and writes it again. To avoid that, a checkpoint is
 //! split into *slices*: transactions that fit the cache. Only the last slice is committed durably, so a crash
 //! keeps all slices or none.
+//!
+//! Removals fill a slice until redb begins to evict pages, because what they write is hard to foresee: a
+//! large record only frees its page. And after the first slice, each page that redb reads makes it search its
+//! whole write buffer for one to evict.
 
 use std::cell::Cell;
 use std::ops::Bound;
@@ -27,7 +31,7 @@ use crate::database::{self, Db};
 use crate::error::StorageError;
 use crate::layer::Layer;
 use crate::layout;
-use crate::paced::lock;
+use crate::paced::{PacedFile, lock};
 use crate::pages::{PAGE_BYTES, PageWriter};
 use crate::state_file::{ReleaseGuard, Saved, StateFile};
 use crate::tally::{Kind, Tallies, Tally};
@@ -35,14 +39,6 @@ use crate::verification::{Progress, guard_write};
 
 /// The approximate number of bytes that the removal of a record makes redb write.
 const REMOVAL_BYTES: u64 = 256;
-
-/// The same for a record that has its page to itself, whose removal changes only a parent. Such removals
-/// should share few slices: after the first slice, each page that redb reads makes it search its whole write
-/// buffer for one to evict.
-const PAGE_REMOVAL_BYTES: u64 = 8;
-
-/// No two records of this size fit into one of redb's pages.
-const MIN_LONE_RECORD_BYTES: usize = 2 << 10;
 
 /// Removals share a scan if their revisions differ by at most this much. It reads the records between them.
 const MAX_SCANNED_GAP: u64 = 4;
@@ -140,8 +136,14 @@ impl Checkpoint {
         let mut pages = self.layer.pages.iter().inspect(|_| done.set(done.get() + 1));
         let mut on_removal = |key, value: &[u8]| verification.iter_mut().for_each(|it| it.forget(key, value));
         let mut txn = db.engine.begin_write()?;
-        while write_slice(&txn, slice_bytes, &mut removed, &mut added, (&mut tallies.data, &mut on_removal))?
-            || write_pages(&txn, slice_bytes, &mut pages, &mut tallies.pages)?
+        while write_slice(
+            &txn,
+            &db.file,
+            slice_bytes,
+            &mut removed,
+            &mut added,
+            (&mut tallies.data, &mut on_removal),
+        )? || write_pages(&txn, slice_bytes, &mut pages, &mut tallies.pages)?
         {
             txn.set_durability(Durability::None)?;
             txn.commit()?;
@@ -209,6 +211,7 @@ fn write_pages<'a>(
 /// Writes about `slice_bytes` of records. Returns true if more may be left.
 fn write_slice<'a>(
     txn: &WriteTransaction,
+    file: &PacedFile,
     slice_bytes: u64,
     mut removed: impl Iterator<Item = Revision>,
     added: impl Iterator<Item = (Revision, &'a Record)>,
@@ -217,21 +220,21 @@ fn write_slice<'a>(
     let mut table = txn.open_table(database::RECORDS)?;
     // Removals come first: after an unfinished load of a snapshot was discarded, new records reuse the
     // revisions of the discarded records.
+    let batch_length = slice_bytes.div_ceil(REMOVAL_BYTES) as usize;
     let mut written = 0;
     loop {
-        let fitting = (slice_bytes - written).div_ceil(REMOVAL_BYTES) as usize;
-        let batch = Vec::from_iter(removed.by_ref().take(fitting));
+        let batch = Vec::from_iter(removed.by_ref().take(batch_length));
         remove(&mut table, &batch, &mut |key, value| {
             tally.remove(Kind::Record, key, layout::seal_of(value), layout::stored_bytes(value));
             on_removal(key, value);
-            written += if value.len() >= MIN_LONE_RECORD_BYTES { PAGE_REMOVAL_BYTES } else { REMOVAL_BYTES };
         })?;
-        if written >= slice_bytes {
-            return Ok(true);
-        }
-        if batch.len() < fitting {
+        written += batch.len() as u64 * REMOVAL_BYTES;
+        if batch.len() < batch_length || file.has_queued_pages() {
             break;
         }
+    }
+    if written >= slice_bytes {
+        return Ok(true);
     }
     // New records have the highest revisions, so redb can append them without searching.
     let mut cursor = table.upper_bound_mut(Bound::<u128>::Unbounded)?;

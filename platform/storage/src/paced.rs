@@ -91,6 +91,11 @@ impl PacedFile {
         lock(&self.0.portion).limit = MIN_PORTION_BYTES.max(changed_bytes / PORTIONS);
     }
 
+    /// Returns true if redb has written pages since the last flush.
+    pub(crate) fn has_queued_pages(&self) -> bool {
+        !lock(&self.0.queue).is_empty()
+    }
+
     /// Makes everything but reads fail from now on. The file stays as a killed process would leave it.
     pub(crate) fn fence(&self) {
         self.0.is_fenced.store(true, Ordering::SeqCst);

@@ -84,8 +84,8 @@ fn a_folder_that_is_moved_away_takes_nothing_and_what_replaces_it_is_not_touched
     blocks.write(key(2), b"two").unwrap();
 }
 
-/// Mixes both I/O paths: large writes and large page-aligned reads bypass the page cache and reuse pooled
-/// buffers, and all others go through the cache.
+/// Mixes both I/O paths: large transfers bypass the page cache and reuse pooled buffers, and all others go
+/// through the cache.
 #[test]
 fn large_and_small_blocks_and_reads_mix() {
     let folder = tempfile::tempdir().unwrap();
@@ -173,4 +173,33 @@ fn a_cached_read_neither_raises_nor_clears_a_doubt() {
     assert!(!is_read_from_cache() && !blocks.contains(key(0)));
     blocks.read(key(0), 0, u32::MAX).unwrap();
     assert!(is_read_from_cache());
+}
+
+/// The folder is on the disk of the build, because a temporary one may be in memory.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_large_block_comes_from_the_disk_unless_the_cache_is_asked_for() {
+    let disk_bytes = || -> u64 {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
+    };
+    let is_from_disk = |read: &dyn Fn() -> Option<bytes::Bytes>| {
+        let before = disk_bytes();
+        assert!(read().unwrap() == data(0, 900_001));
+        disk_bytes() - before > 900_000
+    };
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let blocks = DiskBlocks::open_directory(folder.path(), CLUSTER).unwrap();
+    blocks.write(key(0), &data(0, 900_001)).unwrap();
+    let cached = || blocks.read_cached(key(0), 0, u32::MAX);
+    let direct = || blocks.read(key(0), 0, u32::MAX).unwrap();
+    assert_eq!([is_from_disk(&cached), is_from_disk(&cached), is_from_disk(&direct)], [true, false, true]);
+
+    // Earlier releases have not padded the last block of a pack.
+    let (pack, offsets) = blocks.locate(key(0)).unwrap();
+    let file = std::fs::File::options().write(true).open(folder.path().join(pack)).unwrap();
+    file.set_len(offsets.end).unwrap();
+    assert!(is_from_disk(&direct));
+    file.set_len(offsets.end - 1).unwrap();
+    blocks.read(key(0), 0, u32::MAX).unwrap_err();
 }

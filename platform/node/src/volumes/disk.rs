@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_blocks::{
     BlockError, Capacity, MAX_BLOCK_BYTES, MIN_DIRECT_BYTES, has_room, has_room_in_reserve,
 };
@@ -29,6 +30,9 @@ const MAX_WRITES: usize = 32;
 /// How often a call that waits checks whether a disk was found to hang.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The blocks that downloads keep using in the page cache take at most this part of the memory limit.
+const CACHED_MEMORY_DIVISOR: u64 = 4;
+
 /// Returns the limit on the blocking threads for block I/O.
 pub fn max_threads(config: &Config) -> usize {
     descriptors::for_disk(config.nodes_in_process).min(threads::for_disk(config.nodes_in_process))
@@ -45,7 +49,7 @@ pub struct Disk {
     writes: Semaphore,
     /// Limits the reads of each of several folders, so that a disk that hangs cannot take all threads.
     reads: Vec<Arc<Semaphore>>,
-    recent_reads: RecentReads,
+    recent_reads: Mutex<RecentReads>,
     /// The directories that hold the log and the groups' state files.
     record_directories: Vec<PathBuf>,
     record_devices: [Option<u64>; 2],
@@ -61,7 +65,7 @@ impl Disk {
             runtime: runtime.clone(),
             writes: Semaphore::new(MAX_WRITES),
             reads: (0..folders.count()).map(|_| Arc::new(Semaphore::new(max_reads))).collect(),
-            recent_reads: RecentReads::default(),
+            recent_reads: RecentReads::new(config.memory_limit().0 / CACHED_MEMORY_DIVISOR).into(),
             record_directories: config.wal_dir.iter().chain([&config.data_dir]).cloned().collect(),
             record_devices: [device(&config.data_dir), config.wal_dir.as_deref().and_then(device)],
             limits: Arc::clone(&node.disk_limits),
@@ -119,8 +123,8 @@ impl Disk {
 
     /// Records a read for a download. Returns true if it should go through the page cache, which
     /// [`read`](Self::read) would bypass.
-    pub fn admit_to_cache(&self, block: BlockId, offset: u32, length: u32) -> bool {
-        length as usize >= MIN_DIRECT_BYTES && self.recent_reads.record(block, offset)
+    pub fn is_worth_caching(&self, block: BlockId, offset: u32, length: u32) -> bool {
+        length as usize >= MIN_DIRECT_BYTES && self.recent_reads.lock().is_repeated(block, offset, length)
     }
 
     pub async fn read_cached(&self, block: BlockId, offset: u32, length: u32) -> Option<Bytes> {

@@ -176,7 +176,7 @@ impl Host for VolumeHost {
 
     fn download(&self, member: u64, block: BlockId, offset: u32, length: u32) -> Call {
         let request = Request::Read { block, offset, length };
-        if member != self.member() || !self.disk.admit_to_cache(block, offset, length) {
+        if member != self.member() || !self.disk.is_worth_caching(block, offset, length) {
             return self.call(member, request);
         }
         self.spawn_call(move |host| async move {

@@ -74,21 +74,24 @@ fn a_large_checkpoint_is_synced_in_portions_of_two_mebibytes() {
     assert_eq!(portions.max().map(|bytes| bytes >> 20), Some(2));
 }
 
-/// The removals take several slices, whose length depends on the sizes of the records.
 #[test]
-fn a_checkpoint_makes_all_its_removals() {
-    let disk = Disk::default();
-    let mut store = Store::with_backend("disk", disk.clone(), &options()).unwrap();
-    let value = |main| vec![0; if main % 1500 < 1000 { 2100 } else { 10 }];
-    (1..=4000).for_each(|main| store.insert(rev(main, 0), put(main, value(main))));
-    store.set_meta(&Meta { revision: 4000, ..Meta::default() });
-    store.checkpoint(true).unwrap();
-    store.remove(&Vec::from_iter((1..=4000).filter(|main| main % 100 != 0).map(|main| rev(main, 0))));
-    fill(&mut store, 300);
-    let expected = contents(&store);
-    store.checkpoint(true).unwrap();
-    let reopened = Store::with_backend("disk", disk.after_power_cut(|| false), &options()).unwrap();
-    assert!(expected.records.len() == 340 && contents(&reopened) == expected);
+fn removals_share_a_slice_while_their_pages_fit_the_cache() {
+    let count_slices = |values: [usize; 2]| {
+        let disk = Disk::default();
+        let mut store = Store::with_backend("disk", disk.clone(), &options()).unwrap();
+        (1..=6000).for_each(|main| store.insert(rev(main, 0), put(main, vec![0; values[main as usize % 2]])));
+        store.set_meta(&Meta { revision: 6000, ..Meta::default() });
+        store.checkpoint(true).unwrap();
+        store.remove(&Vec::from_iter((1..=3000).map(|half| rev(2 * half, 0))));
+        fill(&mut store, 10);
+        let slices = std::cell::Cell::new(0);
+        let checkpoint = store.begin_checkpoint();
+        drop(checkpoint.commit_with_progress(true, &|_| slices.set(slices.get() + 1)).unwrap());
+        let reopened = Store::with_backend("disk", disk.after_power_cut(|| false), &options()).unwrap();
+        assert_eq!(reopened.saved_records(), 3010);
+        slices.get()
+    };
+    assert_eq!([count_slices([2100, 2100]), count_slices([2100, 900])], [2, 6]);
 }
 
 #[test]

@@ -48,6 +48,7 @@ mod limits;
 mod losses;
 mod offload;
 mod owner;
+mod pacing;
 mod records;
 mod routing;
 mod schedule;
@@ -62,7 +63,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::future::poll_fn;
-use core::sync::atomic::{AtomicBool, AtomicUsize};
+use core::sync::atomic::AtomicUsize;
 use core::task::Poll;
 
 use quorate_volumes::{Task, Volumes};
@@ -111,12 +112,12 @@ pub struct Streams {
     volumes: Volumes,
     host: Arc<dyn ShardHost>,
     options: Options,
-    /// The number of appends that wait at this member because their shard has no room.
+    /// The number of appends that wait at this member because their shard has no room or a backlog.
     waiting_appends: Arc<AtomicUsize>,
     /// For each shard by number, the size of the batches that this member has admitted and not yet applied.
     admitted_bytes: Arc<[AtomicUsize]>,
-    /// For each shard by number, true while this member leads it and has more to offload than one round takes.
-    offload_backlogs: Arc<[AtomicBool]>,
+    /// The backlog of offloads of each shard that this member leads, by number.
+    backlogs: Arc<[pacing::Backlog]>,
     /// The leader of each added shard, as last found.
     added_leaders: Arc<[routing::RecentLeader]>,
 }
@@ -129,7 +130,7 @@ impl Streams {
             options,
             waiting_appends: Arc::default(),
             admitted_bytes: (0..MAX_SHARDS).map(|_| AtomicUsize::default()).collect(),
-            offload_backlogs: (0..MAX_SHARDS).map(|_| AtomicBool::default()).collect(),
+            backlogs: (0..MAX_SHARDS).map(|_| pacing::Backlog::default()).collect(),
             added_leaders: (SHARDS..MAX_SHARDS).map(|_| routing::RecentLeader::default()).collect(),
         }
     }

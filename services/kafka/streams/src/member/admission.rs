@@ -4,9 +4,6 @@
 //! shard goes by the least allowance of its replicas, because a replica cannot refuse what a majority has
 //! committed. A replica that is short of space withdraws if the others are a quorum, and then does not count.
 //! Only batches wait here: commits of offsets, markers and upkeep do not.
-//!
-//! Large appends are also *paced* by the offloads. Otherwise a fast producer would keep the tails at their
-//! limit. Each batch would then stay long enough for a checkpoint, and be written a third time.
 
 use core::future::ready;
 use core::sync::atomic::{AtomicUsize, Ordering};
@@ -22,10 +19,6 @@ use crate::query::{Answer, Query};
 /// How long an append waits if its shard has no room for more batches. It checks again every `RETRY_MS`.
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 10;
-
-/// An append of at least this size waits for a backlog of offloads, but for no longer than `MAX_PACING_MS`.
-const MIN_PACED_BYTES: usize = 256 << 10;
-const MAX_PACING_MS: u64 = 100;
 
 /// The minimum allowance assumed for a member that is down. It is enough for batches of the default size, so
 /// such a member never blocks producers that use the default.
@@ -50,7 +43,7 @@ pub struct Counted<'s> {
 }
 
 impl<'s> Counted<'s> {
-    fn new(sum: &'s AtomicUsize, amount: usize) -> Self {
+    pub(super) fn new(sum: &'s AtomicUsize, amount: usize) -> Self {
         Counted { sum, amount, total: sum.fetch_add(amount, Ordering::SeqCst) + amount }
     }
 }
@@ -62,7 +55,7 @@ impl Drop for Counted<'_> {
 }
 
 impl Streams {
-    /// Returns the number of appends that wait at this member because their shard has no room.
+    /// Returns the number of appends that wait at this member because their shard has no room or a backlog.
     pub fn waiting_appends(&self) -> usize {
         self.waiting_appends.load(Ordering::Relaxed)
     }
@@ -86,9 +79,6 @@ impl Streams {
         let found = directory.of_kind(GroupKind::Shard).find(|(_, entry)| entry.id == id);
         let number = found.and_then(|(name, _)| name.parse().ok()).ok_or(Error::NotHere)?;
         self.upgrade(id).await?;
-        if bytes >= MIN_PACED_BYTES {
-            self.pace(number).await;
-        }
         self.wait_for_room(number, bytes, || ready(self.host.query_local(id, &Query::Summary))).await
     }
 
@@ -105,14 +95,6 @@ impl Streams {
         }
         let room = self.wait_for_room(number, bytes, || shard.query(Query::Summary, false)).await?;
         Ok((shard.id, room))
-    }
-
-    async fn pace(&self, number: u8) {
-        let Some(has_backlog) = self.offload_backlogs.get(usize::from(number)) else { return };
-        let deadline_ms = self.volumes.now_ms() + MAX_PACING_MS;
-        while has_backlog.load(Ordering::Relaxed) && self.volumes.now_ms() < deadline_ms {
-            self.sleep(RETRY_MS).await;
-        }
     }
 
     async fn wait_for_room<F>(

@@ -4,13 +4,13 @@
 //! fails in between, or the tail has changed, the blob is never listed, and the volumes remove it as garbage.
 
 use alloc::vec::Vec;
-use core::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use quorate_volumes::{Blob, Hints, Severity};
 
 use super::admission::kept_bytes;
 use super::derivation::{concat, source_of};
+use super::pacing::Backlog;
 use super::routing::Shard;
 use super::{Streams, join_all};
 use crate::command::{Command, Offload};
@@ -32,12 +32,12 @@ impl Streams {
 
     async fn run_offloads_of(&self, number: u8) {
         let host = self.volumes.host();
-        let has_backlog = &self.offload_backlogs[usize::from(number)];
+        let backlog = &self.backlogs[usize::from(number)];
         let mut pause_ms = MIN_PAUSE_MS;
         let mut last_failure = None;
         loop {
             let result = match self.shard(number) {
-                Ok(shard) if host.leads(shard.id) => shard.offload(has_backlog).await,
+                Ok(shard) if host.leads(shard.id) => shard.offload(backlog).await,
                 _ => Ok(0),
             };
             // A stale offload is not a failure: retention has trimmed the tail, or another member leads by
@@ -52,7 +52,7 @@ impl Streams {
             if result.is_ok_and(|segments| segments > 0) {
                 pause_ms = MIN_PAUSE_MS;
             } else {
-                has_backlog.store(false, Ordering::Relaxed);
+                backlog.set(None);
                 host.next_period(pause_ms).await;
                 pause_ms = MAX_PAUSE_MS.min(2 * pause_ms);
             }
@@ -61,9 +61,9 @@ impl Streams {
 }
 
 impl Shard {
-    /// Offloads some of the tails that are due. Returns the number of new segments. Sets `has_backlog` if
-    /// the round is full, unless its segments are short ones of slow partitions.
-    async fn offload(&self, has_backlog: &AtomicBool) -> Result<usize, Error> {
+    /// Offloads some of the tails that are due. Returns the number of new segments. A full round shows a
+    /// backlog, unless its segments are short ones of slow partitions.
+    async fn offload(&self, backlog: &Backlog) -> Result<usize, Error> {
         let options = &self.streams.options;
         let kept_bytes = self.allowance().map_or(u64::MAX, kept_bytes);
         let due = Query::Tails {
@@ -73,8 +73,9 @@ impl Shard {
         };
         let tails = self.tails(&due)?;
         let bytes: usize = tails.iter().flat_map(|tail| &tail.batches).map(Bytes::len).sum();
-        let is_full = tails.len() == SEGMENTS_AT_ONCE as usize;
-        has_backlog.store(is_full && bytes as u64 >= 2 * options.segment_bytes, Ordering::Relaxed);
+        let has_backlog =
+            tails.len() == SEGMENTS_AT_ONCE as usize && bytes as u64 >= 2 * options.segment_bytes;
+        backlog.set(has_backlog.then(|| tails[0].partition));
         self.offload_all(tails).await
     }
 

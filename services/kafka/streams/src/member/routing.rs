@@ -159,6 +159,9 @@ impl Streams {
                 self.host.query(shard, query, is_linearizable).await.map(Response::Answer)
             }
             Request::Execute { shard, command } => {
+                if let Command::Append(appends) = &command {
+                    self.pace(appends).await;
+                }
                 let _admitted = match command.appended_bytes() {
                     0 => None,
                     bytes => Some(self.admit(shard, bytes).await?),
