@@ -57,7 +57,7 @@ mod tests {
             [(); 2]
                 .map(|()| (0..blocks).filter(|index| recent.is_repeated(block(*index), 0, 1 << 20)).count())
         };
-        assert!(matches!(admitted_in_each_pass(1_000), [0, 600..]));
+        assert!(matches!(admitted_in_each_pass(1_000), [0, 600..=1_000]));
         assert_eq!(admitted_in_each_pass(1_001), [0, 0]);
     }
 }

@@ -181,7 +181,7 @@ impl Streams {
     }
 
     /// Queries the shards one after the other, because they share the limit, and then loads their segments
-    /// concurrently. A shard that fails is noted in `failures`, so that later rounds do not wait for it again.
+    /// concurrently. A shard that fails is noted in `failures`, so later rounds do not wait for it again.
     async fn fetch_round(
         &self,
         reads: Vec<(u8, Read)>,
