@@ -1,52 +1,32 @@
-//! Sorts the errors of both clusters by whether they pass without an operator.
+//! Sorts the errors of both clusters by whether they pass without an operator. Each step of a follower can
+//! be repeated, whatever it has changed.
 
 use std::fmt::Display;
 
 use quorate_client::ClientError;
 use quorate_kafka::Code;
-
-/// Why a step has failed. Each step can be repeated, whatever it has changed.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Failure {
-    /// An operator must act.
-    pub is_permanent: bool,
-    pub message: String,
-}
+pub use quorate_kafka_client::Failure;
 
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
 
-impl Failure {
-    pub(crate) fn transient(message: impl Display) -> Self {
-        Failure { is_permanent: false, message: message.to_string() }
-    }
-
-    pub(crate) fn permanent(message: impl Display) -> Self {
-        Failure { is_permanent: true, message: message.to_string() }
-    }
-
-    pub(crate) fn of_status(code: tonic::Code, message: impl Display) -> Self {
-        use tonic::Code::{DataLoss, FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented};
-        let is_permanent =
-            [DataLoss, FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented].contains(&code);
-        Failure { is_permanent, message: message.to_string() }
-    }
-
-    pub(crate) fn about(self, subject: impl Display) -> Self {
-        Failure { message: format!("{subject}: {}", self.message), ..self }
-    }
+/// Classifies a refusal of this cluster.
+pub(crate) fn of_status(code: tonic::Code, message: impl Display) -> Failure {
+    use tonic::Code::{DataLoss, FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented};
+    let is_permanent =
+        [DataLoss, FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented].contains(&code);
+    Failure { is_permanent, message: message.to_string() }
 }
 
-impl From<ClientError> for Failure {
-    fn from(error: ClientError) -> Self {
-        // A failure is printed as one line, but a remedy has a line of its own.
-        let message = Vec::from_iter(error.to_string().lines().map(str::trim)).join("; ");
-        match error {
-            _ if error.is_unimplemented() => {
-                Failure::permanent("this needs members of release 0.5 or later (see `quorate upgrade`)")
-            }
-            ClientError::Refused { code, .. } => Failure::of_status(code, message),
-            _ => Failure::transient(message),
+/// Classifies an error of a call to this cluster.
+pub fn of_call(error: ClientError) -> Failure {
+    // A failure is printed as one line, but a remedy has a line of its own.
+    let message = Vec::from_iter(error.to_string().lines().map(str::trim)).join("; ");
+    match error {
+        _ if error.is_unimplemented() => {
+            Failure::permanent("this needs members of release 0.5 or later (see `quorate upgrade`)")
         }
+        ClientError::Refused { code, .. } => of_status(code, message),
+        _ => Failure::transient(message),
     }
 }
 

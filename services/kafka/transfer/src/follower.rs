@@ -13,12 +13,13 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorate_client::Client;
+use quorate_kafka::messages::metadata;
+use quorate_kafka_client::{Brokers, addresses};
 
 use crate::failure::{Failure, Result};
 use crate::partition::Partition;
 use crate::properties::Security;
 use crate::report::{Key, Report};
-use crate::source::Source;
 
 /// A round copies records for `COPY_FACTOR` times as long as it has taken to prepare, within these bounds.
 const COPY_FACTOR: u32 = 4;
@@ -46,7 +47,7 @@ pub struct Options {
 
 pub struct Follower {
     client: Client,
-    source: Source,
+    source: Brokers,
     options: Options,
     refreshed: Instant,
     /// The settings that each topic was last given.
@@ -84,9 +85,11 @@ impl Follower {
     /// # Errors
     /// Fails if `brokers` is not a list of addresses, or if the files for TLS cannot be used.
     pub fn new(client: Client, brokers: &str, security: Security, options: Options) -> Result<Follower> {
+        let bootstrap =
+            addresses(brokers).ok_or_else(|| Failure::permanent("--from takes HOST:PORT[,HOST:PORT...]"))?;
         Ok(Follower {
             client,
-            source: Source::new(brokers, security)?,
+            source: Brokers::new("quorate-follow", bootstrap, security)?,
             options,
             refreshed: Instant::now(),
             settings: BTreeMap::new(),
@@ -107,7 +110,7 @@ impl Follower {
         }
         let verified = std::mem::take(&mut self.verified);
         let mut report = Report::default();
-        let metadata = self.source.metadata().await?;
+        let metadata = self.source.metadata(&metadata::Request::default()).await?;
         let mut by_leader: BTreeMap<i32, Vec<Task>> = BTreeMap::new();
         for mut task in self.prepare(&metadata, is_refresh, &mut report).await? {
             task.state.is_verified = !task.is_followed || verified.get(&task.key) == Some(&task.leader);

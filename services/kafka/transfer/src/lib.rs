@@ -4,7 +4,6 @@
 //! | module | does |
 //! |---|---|
 //! | [`properties`] | reads a client's properties file |
-//! | `connection`, `source` | talk to the source's brokers |
 //! | [`topic`] | decides which topics and settings are copied |
 //! | [`partition`] | decides what is appended to a partition, and whether it still matches its source |
 //! | `target` | uploads batches |
@@ -14,16 +13,14 @@
 //! All state is in the two clusters. A follower can be killed at any time, and several can run at once.
 #![forbid(unsafe_code)]
 
-mod connection;
 mod failure;
 mod follower;
 pub mod fuzzing;
 pub mod partition;
 pub mod properties;
 pub mod report;
-mod source;
 mod target;
 pub mod topic;
 
-pub use failure::Failure;
+pub use failure::{Failure, of_call as failure_of_call};
 pub use follower::{Follower, Mode, Options};

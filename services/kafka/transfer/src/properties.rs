@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::str::Chars;
 
+pub use quorate_kafka_client::{Login, Security};
 use quorate_tls::{ClientSettings, KeyPair};
-
-const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
 /// Properties whose values are certificates or keys.
 const INLINE: [&str; 6] = [
@@ -20,18 +19,6 @@ const INLINE: [&str; 6] = [
 ];
 
 type Properties = BTreeMap<String, String>;
-
-#[derive(Default)]
-pub struct Security {
-    pub tls: Option<ClientSettings>,
-    pub login: Option<Login>,
-}
-
-pub struct Login {
-    pub mechanism: &'static str,
-    pub user: String,
-    pub password: String,
-}
 
 /// Parses a file in the format of `java.util.Properties`.
 ///
@@ -114,7 +101,7 @@ fn jaas_options(mut text: &str) -> Option<Properties> {
 
 fn login(all: &Properties) -> Result<Login, String> {
     let asked = all.get("sasl.mechanism").or(all.get("sasl.mechanisms"));
-    let mechanism = MECHANISMS.into_iter().find(|name| asked.is_some_and(|it| it.eq_ignore_ascii_case(name)));
+    let mechanism = asked.and_then(|name| Login::mechanism(name));
     let mechanism = mechanism.ok_or("sasl.mechanism must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")?;
     let jaas = jaas_options(all.get("sasl.jaas.config").map_or("", String::as_str));
     let jaas = jaas.ok_or("sasl.jaas.config is malformed")?;

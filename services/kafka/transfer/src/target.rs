@@ -8,7 +8,7 @@ use quorate_client::Client;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::failure::{Failure, Result};
+use crate::failure::{Failure, Result, of_call};
 
 const PART_BYTES: usize = 256 << 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -23,7 +23,7 @@ pub async fn upload(
     if count == 0 {
         return Ok(Vec::new());
     }
-    let connection = client.connect().await?;
+    let connection = client.connect().await.map_err(of_call)?;
     let exchange = async {
         let mut call = connection.converse(&pb::TopicCopyRequest { ranges, data: Bytes::new() }).await?;
         for part in data.chunks(PART_BYTES) {

@@ -306,8 +306,12 @@ pub const EDGES: &[(&str, &[&str])] = &[
             "volumes",
         ],
     ),
+    ("kafka-client", &["kafka", "scram", "tls"]),
     ("kafka-ctl", &["api", "backup", "cli", "client", "kafka-transfer"]),
-    ("kafka-transfer", &["api", "cli", "client", "crc", "kafka", "protocol", "scram", "streams", "tls"]),
+    (
+        "kafka-transfer",
+        &["api", "cli", "client", "crc", "kafka", "kafka-client", "protocol", "streams", "tls"],
+    ),
     (
         "s3-admin",
         &[

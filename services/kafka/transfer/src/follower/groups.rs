@@ -13,7 +13,7 @@ use quorate_kafka::Code;
 use quorate_kafka::messages::{list_groups, metadata, offset_fetch};
 
 use super::{Follower, Mode};
-use crate::failure::{Failure, Result, check};
+use crate::failure::{Failure, Result, check, of_call};
 use crate::report::{GroupLag, Key, Report};
 
 const GROUPS_AT_ONCE: usize = 16;
@@ -39,7 +39,8 @@ impl Follower {
         if offsets.flat_map(|it| &it.partitions).any(|it| it.leader_id < 0) {
             report.failures.insert(Failure::transient("some groups of the source have no coordinator"));
         }
-        let listed = join_all(self.source.brokers.keys().map(|broker| self.groups_of(*broker, report))).await;
+        let listed =
+            join_all(self.source.addresses.keys().map(|broker| self.groups_of(*broker, report))).await;
         let mut before = std::mem::take(&mut self.groups);
         let mut stable = BTreeSet::new();
         for groups in listed {
@@ -138,7 +139,7 @@ impl Group {
         }
         for offsets in offsets.chunks(OFFSETS_PER_REQUEST) {
             let request = pb::ConsumerGroupCopyRequest { name: name.into(), offsets: offsets.into() };
-            let current = client.read(&request).await?.offsets;
+            let current = client.read(&request).await.map_err(of_call)?.offsets;
             self.here.extend(offsets.iter().map(|it| (it.topic_id, it.partition)).zip(current));
         }
         Ok(())

@@ -9,7 +9,7 @@ use quorate_kafka::messages::{fetch, list_offsets};
 use tonic::Code;
 
 use super::{Follower, Mode, Task};
-use crate::failure::{Failure, Result, check};
+use crate::failure::{Failure, Result, check, of_status};
 use crate::partition::Step;
 use crate::target::upload;
 
@@ -216,8 +216,7 @@ impl Follower {
                 Code::Ok => tasks[at].state.advance(cursor),
                 Code::OutOfRange => tasks[at].is_overtaken = true,
                 code => {
-                    tasks[at].failure =
-                        Some(Failure::of_status(code, result.message.trim_start_matches("quorate: ")))
+                    tasks[at].failure = Some(of_status(code, result.message.trim_start_matches("quorate: ")))
                 }
             }
         }

@@ -9,7 +9,7 @@ use quorate_kafka::messages::metadata::{Response as Metadata, ResponseTopic};
 use quorate_streams::settings::{true_value, words};
 
 use super::{Follower, Task};
-use crate::failure::{Failure, Result, check};
+use crate::failure::{Failure, Result, check, of_call};
 use crate::partition::{Cursor, Partition};
 use crate::report::{Report, TopicLag};
 use crate::topic::{check_identity, has_ids, identity, is_selected, settings};
@@ -109,8 +109,15 @@ impl Follower {
         for names in names.chunks(TOPICS_PER_REQUEST) {
             let request =
                 pb::TopicFollowStatusRequest { names: names.iter().map(|it| (*it).into()).collect() };
-            copies
-                .extend(self.client.read(&request).await?.topics.into_iter().map(|it| (it.name.clone(), it)));
+            copies.extend(
+                self.client
+                    .read(&request)
+                    .await
+                    .map_err(of_call)?
+                    .topics
+                    .into_iter()
+                    .map(|it| (it.name.clone(), it)),
+            );
         }
         Ok(copies)
     }
@@ -157,7 +164,7 @@ impl Follower {
             partitions: topic.partitions.len() as u32,
             settings: wanted.clone().into_iter().map(setting).collect(),
         };
-        let mut omitted = self.client.read(&request).await?.omitted;
+        let mut omitted = self.client.read(&request).await.map_err(of_call)?.omitted;
         omitted.extend(wanted.iter().filter_map(|(name, value)| {
             Some(format!("{name} is {} here, not {value}", true_value(name, value)?))
         }));

@@ -41,5 +41,5 @@ fn the_switch_waits_for_producers_consumers_and_transactions() {
 #[test]
 fn a_remedy_stays_on_the_line_of_its_failure() {
     let error = quorate_client::ClientError::Input("cause\n  remedy".into());
-    assert_eq!(quorate_kafka_transfer::Failure::from(error).message, "cause; remedy");
+    assert_eq!(quorate_kafka_transfer::failure_of_call(error).message, "cause; remedy");
 }

@@ -1,4 +1,4 @@
-//! A connection to one broker of the source, with one request at a time. The caller sets the timeouts.
+//! A connection to one broker, with one request at a time. The caller sets the timeouts.
 
 use std::time::{Duration, Instant};
 
@@ -12,15 +12,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::brokers::Address;
 use crate::failure::{Failure, Result};
-use crate::properties::Login;
+use crate::security::Login;
 
-const CLIENT_ID: &str = "quorate-follow";
 const MAX_RESPONSE_BYTES: u32 = 128 << 20;
-const HINT: &str = "check the port, and security.protocol in --from-config";
-
-/// A host and a port.
-pub type Address = (String, u16);
+const HINT: &str = "check the port and the security protocol";
 
 trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
@@ -28,6 +25,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 pub struct Connection {
     stream: Box<dyn Stream>,
+    client_id: &'static str,
     versions: Vec<api_versions::ResponseApiKey>,
     correlation_id: i32,
     /// When half of the SASL session's lifetime has passed (KIP-368).
@@ -37,6 +35,7 @@ pub struct Connection {
 impl Connection {
     pub async fn open(
         (host, port): &Address,
+        client_id: &'static str,
         tls: Option<&quorate_tls::Client>,
         login: Option<&Login>,
     ) -> Result<Self> {
@@ -50,7 +49,8 @@ impl Connection {
                 Box::new(secured.map_err(|error| Failure::transient(error).about("TLS"))?)
             }
         };
-        let mut connection = Connection { stream, versions: Vec::new(), correlation_id: 0, expires: None };
+        let mut connection =
+            Connection { stream, client_id, versions: Vec::new(), correlation_id: 0, expires: None };
         connection.versions = connection.exchange(0, &api_versions::Request::default()).await?.api_keys;
         if let Some(login) = login {
             connection.log_in(login).await?;
@@ -78,7 +78,7 @@ impl Connection {
         let hint = if (1..=2).contains(&self.correlation_id) { format!("; {HINT}") } else { String::new() };
         let broken =
             |error: std::io::Error| Failure::transient(format!("the connection broke: {error}{hint}"));
-        let frame = Writer::request(version, self.correlation_id, CLIENT_ID, request).pieces.concat();
+        let frame = Writer::request(version, self.correlation_id, self.client_id, request).pieces.concat();
         self.stream.write_all(&frame).await.map_err(broken)?;
         self.stream.flush().await.map_err(broken)?;
         let length = self.stream.read_u32().await.map_err(broken)?;

@@ -1,4 +1,4 @@
-//! The source's brokers, with one connection to each.
+//! A cluster's brokers, with one connection to each.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,20 +7,25 @@ use std::time::Duration;
 use quorate_kafka::messages::{Request, metadata};
 use tokio::time::timeout;
 
-use crate::connection::{Address, Connection};
+use crate::connection::Connection;
 use crate::failure::{Failure, Result};
-use crate::properties::{Login, Security};
+use crate::security::{Login, Security};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The default of `request.timeout.ms` in Kafka's clients.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub struct Source {
+/// A host and a port.
+pub type Address = (String, u16);
+
+pub struct Brokers {
+    client_id: &'static str,
     bootstrap: Vec<Address>,
     /// The address that has last answered a request for metadata.
     pub contact: Address,
-    pub brokers: BTreeMap<i32, Address>,
+    /// The address of each broker, by its id.
+    pub addresses: BTreeMap<i32, Address>,
     tls: Option<quorate_tls::Client>,
     login: Option<Login>,
     /// A call takes its connection out, and puts it back only after a whole answer.
@@ -33,43 +38,53 @@ fn address(text: &str) -> Option<Address> {
     (!host.is_empty() && !host.contains(['/', '@'])).then_some((host.into(), port.parse().ok()?))
 }
 
-impl Source {
-    pub fn new(brokers: &str, Security { tls, login }: Security) -> Result<Source> {
-        let bootstrap: Option<Vec<Address>> = brokers.split(',').map(address).collect();
-        let bootstrap =
-            bootstrap.ok_or_else(|| Failure::permanent("--from takes HOST:PORT[,HOST:PORT...]"))?;
+/// Parses `HOST:PORT[,HOST:PORT...]`.
+pub fn addresses(text: &str) -> Option<Vec<Address>> {
+    text.split(',').map(address).collect()
+}
+
+impl Brokers {
+    /// Prepares a client, without connecting.
+    ///
+    /// # Errors
+    /// Fails if `bootstrap` is empty, or if the files for TLS cannot be used.
+    pub fn new(
+        client_id: &'static str,
+        bootstrap: Vec<Address>,
+        Security { tls, login }: Security,
+    ) -> Result<Self> {
         let tls = tls.map(quorate_tls::Client::new).transpose().map_err(Failure::permanent)?;
-        let contact = bootstrap[0].clone();
-        Ok(Source { bootstrap, contact, brokers: BTreeMap::new(), tls, login, idle: RefCell::default() })
+        let contact = bootstrap.first().ok_or_else(|| Failure::permanent("no broker is named"))?.clone();
+        let (addresses, idle) = Default::default();
+        Ok(Brokers { client_id, bootstrap, contact, addresses, tls, login, idle })
     }
 
-    /// Asks any broker for all topics, and notes where the brokers are.
-    pub async fn metadata(&mut self) -> Result<metadata::Response> {
-        let request = metadata::Request::default();
-        let mut result = self.call_at(&self.contact, 12, &request).await;
-        let others = self.bootstrap.iter().chain(self.brokers.values()).filter(|it| **it != self.contact);
+    /// Asks any broker for metadata, and notes where the brokers are.
+    pub async fn metadata(&mut self, request: &metadata::Request) -> Result<metadata::Response> {
+        let mut result = self.call_at(&self.contact, 12, request).await;
+        let others = self.bootstrap.iter().chain(self.addresses.values()).filter(|it| **it != self.contact);
         let mut others = Vec::from_iter(others.cloned()).into_iter();
         while result.is_err()
             && let Some(other) = others.next()
         {
-            if let Ok(answer) = self.call_at(&other, 12, &request).await {
+            if let Ok(answer) = self.call_at(&other, 12, request).await {
                 self.contact = other;
                 result = Ok(answer);
             }
         }
         let answer = result?;
         if answer.brokers.is_empty() {
-            return Err(Failure::transient("the source lists no brokers yet"));
+            return Err(Failure::transient("the cluster lists no brokers yet"));
         }
-        self.brokers =
+        self.addresses =
             answer.brokers.iter().map(|it| (it.node_id, (it.host.clone(), it.port as u16))).collect();
-        self.idle.get_mut().retain(|at, _| *at == self.contact || self.brokers.values().any(|it| it == at));
+        self.idle.get_mut().retain(|at, _| *at == self.contact || self.addresses.values().any(|it| it == at));
         Ok(answer)
     }
 
     pub async fn call<R: Request>(&self, broker: i32, max_version: i16, request: &R) -> Result<R::Response> {
         let address =
-            self.brokers.get(&broker).ok_or_else(|| Failure::transient("the source has no leader"))?;
+            self.addresses.get(&broker).ok_or_else(|| Failure::transient("the partition has no leader"))?;
         self.call_at(address, max_version, request).await
     }
 
@@ -85,7 +100,8 @@ impl Source {
             let mut connection = match idle {
                 Some(connection) => connection,
                 None => {
-                    let open = Connection::open(address, self.tls.as_ref(), self.login.as_ref());
+                    let open =
+                        Connection::open(address, self.client_id, self.tls.as_ref(), self.login.as_ref());
                     timeout(CONNECT_TIMEOUT, open).await.map_err(late)??
                 }
             };
