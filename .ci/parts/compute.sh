@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The tests of compute/, and its comparison with DuckDB.
+# The tests of compute/, its comparison with DuckDB, and its clients in Python and Java.
 # shellcheck source=.ci/lib/all.sh
 source "$(dirname "$0")/../lib/all.sh"
 
@@ -12,9 +12,13 @@ count_words() {
     grep -qP '^the\t\d+$' "$scratch/words"
 }
 
-step .ci/debian bzip2 procps xz-utils zstd
-step from_pypi clients/tables duckdb==1.5.5 pandas pyarrow==27.0.0 pytz
-export PYTHONPATH=$PWD/target/clients/tables
+step .ci/debian bzip2 openssl procps xz-utils zstd
+step from_pypi clients/tables adbc-driver-flightsql==1.13.0 deltalake==1.7.0 duckdb==1.5.5 pandas polars==2.2.0 \
+    pyarrow==27.0.0 pytz
+step install_shop
+step install_once clients/flight mvn --quiet --batch-mode org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy \
+    -Dartifact=org.apache.arrow:flight-sql-jdbc-driver:18.3.0 -DoutputDirectory=target/clients/flight
+export PYTHONPATH=$PWD/target/clients/tables:$PWD/target/clients/shop
 # The store coordinates the tests' clusters.
 step cargo build --locked
 # Many tests wait for processes, so more of them run than there are processors.
@@ -22,3 +26,4 @@ RUST_TEST_THREADS=$((2 * $(nproc))) QUORATE_TEST_NO_SKIPS=1 step cargo xtask tes
 step count_words
 # Random tables, as Python's programs write them.
 step compute/cli/tests/differential.py compute/target/debug/quorate-compute --cases 200
+step python3 -m unittest --verbose compute/cli/tests/clients/test_*.py

@@ -7,6 +7,9 @@ use quorate_dataset::{Context, Dataset, Text};
 /// store's revision is inserted, as in `keys@7:PREFIX`.
 const KEYS: &str = "keys:";
 
+/// The marker of a table that is a topic.
+pub const TOPIC: &str = "topic:";
+
 /// Pins an input, so that it means the same wherever and whenever the job runs: `keys:PREFIX` gets the
 /// store's current revision, and a path for a cluster is made absolute.
 pub fn fixed(input: &str, place: &RunTarget) -> Result<String, Error> {
@@ -29,7 +32,7 @@ pub fn path(path: &str, on_cluster: bool) -> Result<String, Error> {
     if on_cluster { absolute(path) } else { Ok(path.to_owned()) }
 }
 
-fn is_pipe(path: &str) -> bool {
+pub fn is_pipe(path: &str) -> bool {
     std::fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir())
 }
 

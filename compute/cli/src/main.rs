@@ -6,7 +6,9 @@ mod json;
 mod mapreduce;
 mod print;
 mod reading;
+mod serve;
 mod sql;
+mod tables;
 
 use std::process::ExitCode;
 
@@ -44,10 +46,17 @@ enum Verb {
         #[command(flatten)]
         place: RunTarget,
     },
-    /// Run SQL queries over files and over the keys in a Quorate store
+    /// Run SQL queries over files, topics and the keys in a Quorate store
     Sql {
         #[command(flatten)]
         query: sql::Query,
+        #[command(flatten)]
+        place: RunTarget,
+    },
+    /// Answer SQL queries of pandas, Polars and JDBC tools, over Arrow Flight SQL
+    Serve {
+        #[command(flatten)]
+        server: serve::Server,
         #[command(flatten)]
         place: RunTarget,
     },
@@ -62,9 +71,13 @@ enum Verb {
     Cluster(Command),
 }
 
-/// Returns the jobs that this binary and its executors can run: the examples, `mapreduce` and `sql`.
+/// Returns the jobs that this binary and its executors can run: the examples, `mapreduce`, `sql`, and the
+/// queries of `serve`.
 fn jobs() -> Jobs {
-    examples::jobs().with("mapreduce", mapreduce::lines).with_output("sql", sql::output)
+    examples::jobs()
+        .with("mapreduce", mapreduce::lines)
+        .with_output("sql", sql::output)
+        .with_output(serve::JOB, serve::output)
 }
 
 fn run(verb: Verb) -> Result<(), Error> {
@@ -90,6 +103,7 @@ fn run(verb: Verb) -> Result<(), Error> {
             }
             place.run(&jobs(), "sql", serde_json::to_value(query)?)
         }
+        Verb::Serve { server, place } => server.run(place),
         Verb::Schema { schema, place } => schema.print(&place),
         Verb::Cluster(command) => command.run(jobs()),
     }

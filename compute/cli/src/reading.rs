@@ -2,15 +2,18 @@
 //! column types that are inferred from files.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
 use quorate_cluster::RunTarget;
-use quorate_dataset::Error;
 use quorate_dataset::datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
+use quorate_dataset::datafusion::arrow::datatypes::Schema;
 use quorate_dataset::datafusion::arrow::util::pretty::pretty_format_batches;
 use quorate_dataset::reader::{ColumnLayout, FileLayout, Form, Layout, Options};
+use quorate_dataset::{Error, full_topic_name, is_delta_table};
+
+use crate::input::TOPIC;
 
 /// A parsed `--read` option: the table (`None` for all tables), the option's name, and its value.
 pub type Reading = (Option<String>, String, String);
@@ -38,7 +41,7 @@ pub fn options(readings: &[Reading], table: &str) -> Result<Options, Error> {
 
 #[derive(Args)]
 pub struct FileSchema {
-    /// The files to read as one table: a file, a folder or a pattern
+    /// What to read as one table: a file, a folder, a pattern or topic:TOPIC
     #[arg(required = true)]
     patterns: Vec<String>,
     /// Override how the files are read, for example header=no. `sql --help` lists the options under --read
@@ -51,9 +54,19 @@ impl FileSchema {
         let cx = place.context(false)?;
         for pattern in &self.patterns {
             let options = options(&self.readings, "")?;
+            let topic = pattern.strip_prefix(TOPIC).map(full_topic_name);
+            if topic.is_some() || !options.ignores_table_log && is_delta_table(Path::new(pattern)) {
+                match &topic {
+                    Some(topic) => cx.register_topic("t", topic, &options)?,
+                    None => cx.register_files_with("t", pattern, &options)?,
+                }
+                let kind = if topic.is_some() { "a topic" } else { "Delta Lake" };
+                println!("{pattern}: {kind}\n{}", stored_columns(&cx.prepare("SELECT * FROM t")?.0)?);
+                continue;
+            }
             let layout = cx.describe(pattern, &options)?;
             if layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. })) {
-                println!("{pattern}: Parquet\n{}", stored_columns(&layout)?);
+                println!("{pattern}: Parquet\n{}", stored_columns(&layout.schema())?);
             } else {
                 for (form, paths) in forms(&layout) {
                     match &paths[..] {
@@ -67,6 +80,7 @@ impl FileSchema {
                 println!("{}", columns(&layout)?);
             }
             layout.warnings().for_each(|warning| println!("{warning}"));
+            layout.columns.iter().filter_map(ColumnLayout::rounding_warning).for_each(|it| println!("{it}"));
             layout.left_out.iter().for_each(|path| println!("{}: not read", path.display()));
         }
         Ok(())
@@ -105,10 +119,10 @@ fn columns(layout: &Layout) -> Result<String, Error> {
     shown([("column", names), ("type", types), ("because of", causes)])
 }
 
-/// Describes the columns with their Arrow types, as Parquet stores them.
-fn stored_columns(layout: &Layout) -> Result<String, Error> {
-    let names = layout.columns.iter().map(|column| Some(&column.name)).collect();
-    let types = layout.columns.iter().map(|column| Some(column.seen.data_type().to_string())).collect();
+/// Describes columns with their Arrow types.
+fn stored_columns(schema: &Schema) -> Result<String, Error> {
+    let names = schema.fields().iter().map(|field| Some(field.name())).collect();
+    let types = schema.fields().iter().map(|field| Some(field.data_type().to_string())).collect();
     shown([("column", names), ("type", types)])
 }
 

@@ -1,4 +1,4 @@
-//! `quorate-compute sql`: a query over files.
+//! `quorate-compute sql`: queries over files, topics and keys.
 
 use std::io::IsTerminal;
 
@@ -11,20 +11,17 @@ use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 use serde::{Deserialize, Serialize};
 
-use crate::input;
 use crate::print::{Format, print};
-use crate::reading::{self, Reading};
+use crate::tables::Tables;
 
 #[derive(Args, Clone, Deserialize, Serialize)]
 pub struct Query {
     /// The query, for example: SELECT count(*) FROM words. If omitted, queries are read from a prompt or from
     /// the standard input, separated by semicolons
     query: Option<String>,
-    /// Define a table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The file extension sets the format: csv,
-    /// tsv, json or parquet. Other files are read as text, with one column, `line`. NAME=keys:PREFIX is a
-    /// table of the store's keys, with the columns `key` and `value`
-    #[arg(long = "table", value_name = "NAME=PATTERN", value_parser = parse_table)]
-    tables: Vec<(String, String)>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    tables: Tables,
     /// The format of the result [default: taken from the extension of --output; otherwise tab-separated lines
     /// if --cluster or --output is given; otherwise table]
     #[arg(long, value_enum, conflicts_with = "output_keys")]
@@ -37,25 +34,12 @@ pub struct Query {
     #[arg(skip)]
     #[serde(default)]
     is_file: bool,
-    /// Override how files are read, for all tables or only for TABLE; for example header=no. The options,
-    /// with their values in parentheses: comment, dates (day-first, month-first), decimal (a comma),
-    /// empty-rows (keep), encoding, escape, format, header (yes, no), quote, separator, skip (a number of
-    /// lines), table-log (ignore), type.COLUMN (text, bigint, double, boolean, date, timestamp)
-    #[arg(long = "read", value_name = "[TABLE:]OPTION=VALUE", value_parser = reading::parse)]
-    #[serde(default)]
-    readings: Vec<Reading>,
-}
-
-fn parse_table(text: &str) -> Result<(String, String), String> {
-    let (name, pattern) = text.split_once('=').ok_or("write it as NAME=PATTERN")?;
-    Ok((name.to_owned(), pattern.to_owned()))
 }
 
 impl Query {
     pub fn fixed(mut self, place: &RunTarget) -> Result<Self, quorate_cluster::Error> {
-        for (_, pattern) in &mut self.tables {
-            *pattern = input::fixed(pattern, place)?;
-        }
+        self.tables.warn_of_unused_options();
+        self.tables = self.tables.fixed(place)?;
         self.is_printed = place.output.is_none();
         let Some(output) = &place.output else { return Ok(self) };
         match (Format::of_name(output).map_err(quorate_cluster::Error::new)?, self.format) {
@@ -71,24 +55,11 @@ impl Query {
         Ok(self)
     }
 
-    fn register(&self, cx: &Context) -> Result<(), Error> {
-        for (name, pattern) in &self.tables {
-            if cx.session().table_exist(name.as_str())? {
-                return Err(Error::Engine(format!("two tables are named {name}")));
-            }
-            match input::pairs(cx, pattern) {
-                Some(keys) => keys.register(name, &["key", "value"])?,
-                None => cx.register_files_with(name, pattern, &reading::options(&self.readings, name)?)?,
-            }
-        }
-        Ok(())
-    }
-
     /// Runs the queries in this process, and prints their answers, by default as tables. If no query was
     /// given, it reads queries from the standard input.
     pub fn print(self, place: &RunTarget) -> Result<(), quorate_cluster::Error> {
         let cx = place.context(self.query.is_none())?;
-        self.register(&cx)?;
+        self.tables.register(&cx)?;
         let format = self.format.unwrap_or(Format::Table);
         match &self.query {
             Some(text) => queries(text)?.iter().try_for_each(|query| print(&cx, query, format))?,
@@ -155,7 +126,7 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
 /// Builds a job's output from the query's result. Unless the query has a `format`, the output is lines with
 /// tabs between the columns.
 pub fn output(cx: &Context, query: &Query) -> Result<Built, Error> {
-    query.register(cx)?;
+    query.tables.register(cx)?;
     let text = query.query.as_deref().ok_or_else(|| Error::Engine("a job needs a query".into()))?;
     let (lines, step) = (cx.sql_as_text(text), Step::here("save_as_text"));
     let output = match query.format {

@@ -82,7 +82,8 @@ impl App {
 /// `env_logger`.
 pub fn log_to_stderr() {
     // Silence parts of Ballista: it repeats its messages while a scheduler is unreachable, and it logs errors
-    // that the client prints anyway.
-    let filter = "warn,ballista_executor::execution_loop=error,ballista_scheduler=off,quorate_cluster=info";
+    // that the client prints anyway. Delta Lake's kernel does the latter, too.
+    let filter = "warn,ballista_executor::execution_loop=error,ballista_scheduler=off,delta_kernel=off,\
+                  quorate_cluster=info";
     env_logger::Builder::from_env(env_logger::Env::default().default_filter_or(filter)).init();
 }

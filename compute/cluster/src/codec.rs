@@ -12,7 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use ballista_core::serde::BallistaPhysicalExtensionCodec;
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
 use quorate_dataset::cluster::{
-    Plan, ReadExec, Setting, Stage, StageExec, checked_function, extreme, is_extreme, is_sum, sum,
+    Plan, Setting, Stage, StageExec, checked_function, decode_scan, encode_scan, extreme, is_extreme, is_sum,
+    sum,
 };
 use quorate_dataset::datafusion::arrow::ipc::reader::StreamReader;
 use quorate_dataset::datafusion::arrow::ipc::writer::StreamWriter;
@@ -28,9 +29,8 @@ use crate::keys::connect;
 use crate::store::Access;
 use crate::task::for_user;
 
-/// The prefixes that distinguish an encoded stage and an encoded file reader from other operators.
+/// The prefix that distinguishes an encoded stage from other operators.
 const STAGE: &[u8] = b"quorate stage\n";
-const READER: &[u8] = b"quorate reader\n";
 
 /// Marks the overflow-checked `sum` that `quorate_dataset` uses in place of DataFusion's `sum`.
 const SUM: &[u8] = b"quorate sum";
@@ -100,9 +100,9 @@ impl PhysicalExtensionCodec for Codec {
         out: &mut Vec<u8>,
         converter: &dyn PhysicalProtoConverterExtension,
     ) -> Result<()> {
-        if let Some(exec) = node.downcast_ref::<ReadExec>() {
-            out.extend_from_slice(READER);
-            return serde_json::to_writer(out, &(&**exec.layout(), exec.projection())).map_err(external);
+        if let Some(scan) = encode_scan(&node) {
+            out.extend(scan?);
+            return Ok(());
         }
         let Some(exec) = node.downcast_ref::<StageExec>() else {
             return self.others.try_encode(node, out, converter);
@@ -133,11 +133,8 @@ impl PhysicalExtensionCodec for Codec {
         context: &TaskContext,
         converter: &dyn PhysicalProtoConverterExtension,
     ) -> Result<Plan> {
-        if let Some(rest) = bytes.strip_prefix(READER) {
-            let (layout, projection) = serde_json::from_slice(rest).map_err(external)?;
-            let missing = || DataFusionError::Plan("a reader has no splits".into());
-            let splits = inputs.first().ok_or_else(missing)?;
-            return Ok(Arc::new(ReadExec::over(Arc::new(layout), projection, splits.clone())?));
+        if let Some(scan) = decode_scan(bytes, inputs) {
+            return scan;
         }
         let Some(rest) = bytes.strip_prefix(STAGE) else {
             return self.others.try_decode(bytes, inputs, context, converter);

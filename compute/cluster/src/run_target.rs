@@ -81,7 +81,7 @@ impl RunTarget {
     /// output.
     pub fn run(&self, jobs: &Jobs, name: &str, parameters: Value) -> Result<(), Error> {
         if self.cluster {
-            return self.run_on_cluster(name, parameters);
+            return self.run_on_cluster(name, parameters, |folder, _| print_and_remove(folder));
         }
         let cx = self.context(false)?;
         let id = format!("local-{}", std::process::id());
@@ -144,8 +144,15 @@ impl RunTarget {
         Ok((parent.path().join("lines"), Some(parent)))
     }
 
+    /// Runs a job on the cluster. Unless its result goes to `--output` or into the store, `take` is called
+    /// with the temporary folder that has it, which it must remove, and with the job's warnings.
     #[tokio::main]
-    async fn run_on_cluster(&self, name: &str, parameters: Value) -> Result<(), Error> {
+    pub async fn run_on_cluster(
+        &self,
+        name: &str,
+        parameters: Value,
+        take: impl FnOnce(&Path, &[String]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let (secret, store) = (self.store.secret()?, self.store.connect().await?);
         let (target, _parent) = self.target()?;
         let request = Request {
@@ -157,12 +164,11 @@ impl RunTarget {
         };
         let id = submit(&store, &secret, request).await?;
         let record = wait(&store, &secret, &id).await?;
+        let warnings = if let State::Done { warnings, .. } = &record.state { &warnings[..] } else { &[] };
         if self.output.is_none() && self.output_keys.is_none() {
-            print_and_remove(&target)?;
+            take(&target, warnings)?;
         }
-        if let State::Done { warnings, .. } = &record.state {
-            warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        }
+        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         eprintln!("{id}: {}", record.state);
         if let State::Done { counters, .. } = record.state {
             counters.iter().for_each(|(name, total)| eprintln!("{name}: {total}"));

@@ -47,7 +47,7 @@ pub struct Access {
     pub cert: Option<PathBuf>,
     #[arg(long, global = true, env = "ETCDCTL_KEY", value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// The user to log in to the store as, written NAME:PASSWORD
+    /// The user to log in to the store as, written NAME:PASSWORD, or NAME with ETCDCTL_PASSWORD
     #[arg(long, global = true, env = "ETCDCTL_USER", value_name = "USER", hide_env_values = true)]
     pub user: Option<String>,
     /// A file with the compute cluster's shared secret. All schedulers, executors and clients must use the
@@ -61,6 +61,15 @@ impl Access {
         self.secret_file.as_deref().map_or_else(|| Ok(Secret::default()), Secret::read)
     }
 
+    /// Returns the name and the password of the user, if there are both.
+    fn login(&self) -> Option<(&str, String)> {
+        let user = self.user.as_deref()?;
+        match user.split_once(':') {
+            Some((name, password)) => Some((name, password.to_owned())),
+            None => Some((user, std::env::var("ETCDCTL_PASSWORD").ok()?)),
+        }
+    }
+
     pub async fn connect(&self) -> Result<Client, Error> {
         let read = |path: &PathBuf| {
             std::fs::read(path).map_err(|error| Error::new(format!("{}: {error}", path.display())))
@@ -69,7 +78,7 @@ impl Access {
             .with_connect_timeout(Duration::from_secs(2))
             .with_keep_alive(PING_INTERVAL, Duration::from_secs(2))
             .with_keep_alive_while_idle(false);
-        if let Some((name, password)) = self.user.as_ref().and_then(|user| user.split_once(':')) {
+        if let Some((name, password)) = self.login() {
             options = options.with_user(name, password).with_auto_token_refresh(true);
         }
         if let Some(cacert) = &self.cacert {

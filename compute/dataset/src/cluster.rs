@@ -17,6 +17,7 @@ pub use crate::output::{FileOutput, Part, commit, commit_file};
 pub use crate::plan::Plan;
 pub use crate::remote::{Cluster, Output};
 pub use crate::report::{Report, Reports};
-pub use crate::source::scan::ReadExec;
+pub use crate::source::file_scan::ReadExec;
+pub use crate::source::scan_codec::{decode_scan, encode_scan};
 pub use crate::stage::Stage;
 pub use crate::sum::{is_sum, sum};

@@ -3,25 +3,31 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
 use datafusion::dataframe::DataFrame;
 use datafusion::prelude::SessionContext;
 use quorate_reader::{Form, Format, Layout, Options};
 
+use crate::answer;
 use crate::dataset::Dataset;
 use crate::encode::Batches;
 use crate::engine::{Engine, Settings};
 use crate::error::Error;
 use crate::job::Job;
 use crate::node::Node;
+use crate::output::TableWriter;
 use crate::remote::Cluster;
 use crate::row::{Row, Text};
+use crate::source::delta::DeltaTable;
 use crate::source::files::{ColumnFiles, FileTable, for_queries};
 use crate::source::list::List;
 use crate::source::query;
+use crate::source::statement::Client;
 use crate::source::table::{self, Columns, Rows, Table};
 use crate::source::text::{self, TextFiles};
+use crate::source::topic::TopicTable;
 use crate::stage::{Input, Stage, Task};
 use crate::step::{Flow, Step};
 
@@ -169,7 +175,7 @@ impl Context {
 
     /// Lets [`sql`](Context::sql) read files under this name, replacing any table of that name. The extension
     /// decides the format: `csv`, `tsv`, `json` or `parquet`, also for compressed files. All other files are
-    /// read as text, with the single column `line`.
+    /// read as text, with the single column `line`. A folder with a Delta Lake table is read by its log.
     pub fn register_files(&self, name: &str, pattern: &str) -> Result<(), Error> {
         self.register_files_with(name, pattern, &Options::default())
     }
@@ -180,7 +186,24 @@ impl Context {
             // An executor receives finished plans, so it needs no tables to rebuild a job's stages.
             return Ok(());
         }
-        self.0.register(name, Arc::new(self.file_table(pattern, options)?))
+        let folder = pattern.to_owned();
+        let of_log = options.clone();
+        match self.wait(async move { DeltaTable::open(&folder, &of_log).await })? {
+            Some(table) => self.0.register(name, Arc::new(table)),
+            None => self.0.register(name, Arc::new(self.file_table(pattern, options)?)),
+        }
+    }
+
+    /// Lets [`sql`](Context::sql) read the committed records of a topic under this name. The `KAFKA_*`
+    /// variables of an application name the brokers and the login. `topic` is the full name, with any prefix.
+    pub fn register_topic(&self, name: &str, topic: &str, options: &Options) -> Result<(), Error> {
+        if self.0.job.is_replay() {
+            return Ok(());
+        }
+        let inputs = self.0.inputs.clone();
+        let topic = topic.to_owned();
+        let options = options.clone();
+        self.0.register(name, self.wait(async move { TopicTable::open(&inputs, &topic, options).await })?)
     }
 
     fn file_table(&self, pattern: &str, options: &Options) -> Result<FileTable, Error> {
@@ -210,13 +233,43 @@ impl Context {
     pub fn answer(&self, query: &str) -> Result<(SchemaRef, Vec<RecordBatch>), Error> {
         self.0.inputs.warnings.clear();
         self.0.run(|| {
-            let (session, query) = (self.0.session.clone(), query.to_owned());
+            let session = self.0.session.clone();
+            let query = query.to_owned();
             self.wait(async move {
                 let answer = query::plan(&session, &query).await?;
                 let schema = answer.schema().inner().clone();
                 Ok((schema, answer.collect().await?))
             })
         })
+    }
+
+    /// Writes the answer to a query while it is computed. `writer` is called once, before the first row.
+    pub fn stream_answer(
+        &self,
+        query: &str,
+        writer: impl Fn(&SchemaRef) -> Box<dyn TableWriter> + Send + Sync + 'static,
+    ) -> Result<(), Error> {
+        answer::stream(&self.0, query, Arc::new(writer))
+    }
+
+    /// Plans a query without running it. Returns the columns of its answer, and the types of its parameters
+    /// `$1`, `$2` and so on, where the query determines them.
+    pub fn prepare(&self, query: &str) -> Result<(SchemaRef, Vec<Option<DataType>>), Error> {
+        let session = self.0.session.clone();
+        let query = query.to_owned();
+        self.wait(async move {
+            let answer = query::plan(&session, &query).await?;
+            let types = answer.logical_plan().get_parameter_types()?;
+            let type_of = |number: usize| types.get(&format!("${number}")).cloned().flatten();
+            Ok((answer.schema().inner().clone(), (1..=types.len()).map(type_of).collect()))
+        })
+    }
+
+    /// Restricts SQL to queries of the registered tables, for the client of a server. Such a query can name
+    /// no file, and changes nothing. `parameters` are the values of its placeholders; with `None` it can only
+    /// be [prepared](Context::prepare).
+    pub fn restrict_to_queries(&self, parameters: Option<Vec<ScalarValue>>) {
+        self.0.session.state_ref().write().config_mut().set_extension(Arc::new(Client { parameters }));
     }
 
     /// Returns the warnings that were issued since the last call of [`answer`](Context::answer) began. They

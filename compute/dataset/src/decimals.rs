@@ -10,12 +10,12 @@ use datafusion::arrow::array::{ArrayRef, AsArray, Float64Array, StringArray};
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type};
 use datafusion::arrow::error::ArrowError;
-use datafusion::common::DFSchema;
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr,
 };
-use datafusion::logical_expr::{Expr, ExprSchemable, expr_fn};
+use datafusion::logical_expr::{Expr, ExprSchemable, expr_fn, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, LtEq, NotEq};
 
 use crate::checked::Checked;
@@ -27,6 +27,18 @@ pub struct Decimals;
 
 fn as_double(expression: Expr) -> Expr {
     expr_fn::cast(expression, DataType::Float64)
+}
+
+/// Returns a literal double as a decimal of this type, if that holds all of its printed digits.
+fn as_decimal(expression: &Expr, to: &DataType) -> Option<Expr> {
+    let (ScalarValue::Float64(Some(value)), DataType::Decimal128(_, scale)) = (expression.as_literal()?, to)
+    else {
+        return None;
+    };
+    let text = value.to_string();
+    let fits =
+        text.split_once('.').map_or(0, |(_, fraction)| fraction.len()) <= usize::try_from(*scale).ok()?;
+    ScalarValue::from(text).cast_to(to).ok().filter(|_| fits).map(lit)
 }
 
 impl ExprPlanner for Decimals {
@@ -42,6 +54,15 @@ impl ExprPlanner for Decimals {
         let is_mixed = binary.op == Divide || types.iter().any(DataType::is_floating);
         if !is_mixed || !types.iter().all(DataType::is_numeric) || !types.iter().any(DataType::is_decimal) {
             return Ok(PlannerResult::Original(binary));
+        }
+        if binary.op != Divide {
+            // As doubles, long decimals that differ from a literal could become equal to it.
+            if let Some(right) = as_decimal(&binary.right, &types[0]) {
+                return Ok(PlannerResult::Original(RawBinaryExpr { right, ..binary }));
+            }
+            if let Some(left) = as_decimal(&binary.left, &types[1]) {
+                return Ok(PlannerResult::Original(RawBinaryExpr { left, ..binary }));
+            }
         }
         // Dividing integers or decimals by zero must stay an error, although doubles would give infinity.
         let right = match binary.op == Divide && !types.iter().any(DataType::is_floating) {

@@ -155,6 +155,7 @@ impl Engine {
     /// Runs an action. If it fails on a value that does not fit the type inferred from a sample, infers the
     /// types again from all values, and repeats the action.
     pub fn run<R: Send + 'static>(&self, action: impl Fn() -> Result<R, Error>) -> Result<R, Error> {
+        self.inputs.begin_action();
         loop {
             let mismatches = self.inputs.mismatches();
             match action() {

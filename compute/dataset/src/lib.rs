@@ -24,9 +24,9 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `context` | where datasets begin: files, tables, queries |
+//! | `context` | where datasets begin: files, topics, tables, queries |
 //! | `dataset`, `keyed`, `sort`, `sort_lines`, `pipe`, `streaming`, `mapreduce` | the steps |
-//! | `action`, `output` | the actions, which run the steps and return or save the result |
+//! | `action`, `answer`, `output` | the actions, which run the steps and return or save the result |
 //! | `row`, `encode`, `line`, `escape` | records as columns, and as text |
 //! | `table`, `join`, `groups` | bringing the values of a key together, in memory or by spilling to disk |
 //! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | a dataset's graph and its physical plan |
@@ -36,6 +36,7 @@
 //! | `step`, `error`, `warnings` | errors with their location, and warnings about skipped input |
 
 mod action;
+mod answer;
 mod attempt;
 mod cache;
 mod checked;
@@ -78,7 +79,9 @@ mod table;
 mod warnings;
 
 pub use datafusion;
+pub use quorate_delta::is_table as is_delta_table;
 pub use quorate_reader as reader;
+pub use quorate_topics::full_name as full_topic_name;
 
 pub use context::Context;
 pub use dataset::Dataset;

@@ -1,8 +1,11 @@
-//! Where data comes from: files and tables.
+//! Where data comes from: files, topics and tables.
 
 pub mod copy;
+mod dates;
+pub mod delta;
 pub mod explain;
 pub mod external;
+pub mod file_scan;
 pub mod files;
 pub mod find;
 pub mod inputs;
@@ -12,7 +15,10 @@ pub mod ordering;
 pub mod prune;
 pub mod query;
 pub mod scan;
+pub mod scan_codec;
+pub mod statement;
 pub mod stores;
 pub mod table;
 pub mod table_log;
 pub mod text;
+pub mod topic;

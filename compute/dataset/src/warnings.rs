@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
-use quorate_reader::Layout;
+use quorate_reader::{ColumnLayout, Layout};
 
 /// The maximum number of files that a warning names. The command `schema` lists all of them.
 const NAMED_FILES: usize = 5;
@@ -56,6 +56,11 @@ impl Warnings {
                 "there are {more} more warnings about files, which `quorate-compute schema` shows"
             ));
         }
+    }
+
+    /// Warns of the columns whose values a double cannot hold.
+    pub fn add_rounded<'a>(&self, columns: impl IntoIterator<Item = &'a ColumnLayout>) {
+        columns.into_iter().filter_map(ColumnLayout::rounding_warning).for_each(|text| self.add(text));
     }
 
     pub fn all(&self) -> Vec<String> {

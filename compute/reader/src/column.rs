@@ -11,6 +11,7 @@ use arrow::datatypes::{DataType, Field, Fields};
 use arrow::error::ArrowError;
 
 use crate::convert::convert;
+use crate::date::{DateOrders, Dates, date};
 use crate::declared;
 use crate::inferred_type::{InferredType, is_boolean};
 use crate::json::{Token, items, members};
@@ -26,12 +27,17 @@ enum Builder {
     Float64 {
         values: Float64Builder,
         is_final: bool,
+        /// Whether the column is known to have numbers that a double rounds. If not, it refuses them.
+        may_round: bool,
     },
     Decimal {
         values: Decimal128Builder,
         scale: u8,
     },
-    Date(Date32Builder),
+    Date(Date32Builder, Dates),
+    /// Dates in which day and month cannot be told apart, kept as text. The column refuses a date that tells
+    /// them apart.
+    AmbiguousDate(StringBuilder),
     Microseconds(TimestampMicrosecondBuilder, TimestampShape),
     Nanoseconds(TimestampNanosecondBuilder, TimestampShape),
     Text(StringBuilder),
@@ -66,7 +72,7 @@ impl Column {
             InferredType::Number(shape) => match shape.number_type() {
                 NumberType::Int64 => Builder::Int64(Int64Builder::new()),
                 NumberType::Float64 { is_final } => {
-                    Builder::Float64 { values: Float64Builder::new(), is_final }
+                    Builder::Float64 { values: Float64Builder::new(), is_final, may_round: shape.is_rounded }
                 }
                 NumberType::Decimal { scale } => {
                     let values = Decimal128Builder::new().with_data_type(seen.data_type());
@@ -74,7 +80,11 @@ impl Column {
                 }
                 NumberType::Text => Builder::Text(StringBuilder::new()),
             },
-            InferredType::Date => Builder::Date(Date32Builder::new()),
+            InferredType::Date => Builder::Date(Date32Builder::new(), notation.dates),
+            InferredType::NumericDate(orders) => match orders.only() {
+                Some(order) => Builder::Date(Date32Builder::new(), order),
+                None => Builder::AmbiguousDate(StringBuilder::new()),
+            },
             InferredType::Given(given) => Builder::Given(StringBuilder::new(), given.0.clone()),
             InferredType::QuotedTime(clock) if !clock.has_offsets => {
                 Builder::QuotedTime(StringBuilder::new(), *clock)
@@ -110,13 +120,14 @@ impl Column {
         match &mut self.builder {
             Builder::Nothing(values)
             | Builder::Text(values)
+            | Builder::AmbiguousDate(values)
             | Builder::QuotedTime(values, _)
             | Builder::Given(values, _) => values.append_null(),
             Builder::Boolean(values) => values.append_null(),
             Builder::Int64(values) => values.append_null(),
             Builder::Float64 { values, .. } => values.append_null(),
             Builder::Decimal { values, .. } => values.append_null(),
-            Builder::Date(values) => values.append_null(),
+            Builder::Date(values, _) => values.append_null(),
             Builder::Microseconds(values, _) => values.append_null(),
             Builder::Nanoseconds(values, _) => values.append_null(),
             Builder::List { offsets, are_valid, .. } => {
@@ -194,16 +205,21 @@ impl Column {
                 let value = if is_chosen { text.parse().ok() } else { number::int64(text) };
                 return value.map(|value| values.append_value(value)).is_some();
             }
-            Builder::Float64 { values, is_final } => {
-                let value = if is_chosen { text.parse().ok() } else { number::float64(text, *is_final) };
+            Builder::Float64 { values, is_final, may_round } => {
+                let value =
+                    if is_chosen { text.parse().ok() } else { number::float64(text, *is_final, *may_round) };
                 return value.map(|value| values.append_value(value)).is_some();
             }
             Builder::Decimal { values, scale } => {
                 let value = number::decimal(text, *scale);
                 return value.map(|value| values.append_value(value)).is_some();
             }
-            Builder::Date(values) => {
-                let value = time::date(text, self.notation.dates);
+            Builder::AmbiguousDate(_) if DateOrders::of(text).and_then(DateOrders::only).is_some() => {
+                return false;
+            }
+            Builder::AmbiguousDate(values) => values.append_value(text),
+            Builder::Date(values, order) => {
+                let value = date(text, *order);
                 return value.map(|value| values.append_value(value)).is_some();
             }
             Builder::Microseconds(values, clock) => {
@@ -277,9 +293,10 @@ impl Column {
     /// Returns the values, and leaves the builder empty.
     pub fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
         Ok(match &mut self.builder {
-            Builder::Nothing(values) | Builder::Text(values) | Builder::QuotedTime(values, _) => {
-                Arc::new(values.finish())
-            }
+            Builder::Nothing(values)
+            | Builder::Text(values)
+            | Builder::AmbiguousDate(values)
+            | Builder::QuotedTime(values, _) => Arc::new(values.finish()),
             Builder::Given(values, data_type) => {
                 convert(&(Arc::new(values.finish()) as ArrayRef), data_type)?
             }
@@ -287,7 +304,7 @@ impl Column {
             Builder::Int64(values) => Arc::new(values.finish()),
             Builder::Float64 { values, .. } => Arc::new(values.finish()),
             Builder::Decimal { values, .. } => Arc::new(values.finish()),
-            Builder::Date(values) => Arc::new(values.finish()),
+            Builder::Date(values, _) => Arc::new(values.finish()),
             Builder::Microseconds(values, _) => Arc::new(values.finish()),
             Builder::Nanoseconds(values, _) => Arc::new(values.finish()),
             Builder::List { offsets, are_valid, items } => {

@@ -8,7 +8,7 @@ use arrow::temporal_conversions::date32_to_datetime;
 
 use crate::inferred_type::InferredType;
 use crate::options::{Notation, Options};
-use crate::{number, time};
+use crate::{date, number};
 
 /// Returns the index of the declared column `name`. An exact match is preferred; otherwise case is ignored.
 pub fn by_name(declared: &[(String, InferredType)], name: &str) -> Option<usize> {
@@ -73,7 +73,7 @@ pub fn for_cast<'a>(text: &'a str, data_type: &DataType, notation: Notation) -> 
             (needed <= usize::try_from(*scale).ok()?).then_some(text)
         }
         _ if data_type.is_floating() => number::normal(text, notation),
-        DataType::Date32 => match time::date(text, notation.dates) {
+        DataType::Date32 => match date::date(text, notation.dates) {
             Some(days) => Some(date32_to_datetime(days)?.date().to_string().into()),
             None => {
                 let is_midnight =

@@ -10,7 +10,7 @@ use quorate_filesystem::concurrently;
 use crate::column::Column;
 use crate::dialect::{self, SniffedCsv, has_width, unnamed};
 use crate::inferred_type::InferredType;
-use crate::json::{self, Arrangement, Brackets, Next, Token};
+use crate::json::{self, Arrangement, Brackets, Next};
 use crate::layout::{Error, FileLayout, Form, Layout, Witness, quoted};
 use crate::merge::{Columns, FileSchema, merge};
 use crate::open::FileEncoding;
@@ -18,7 +18,8 @@ use crate::options::{Format, Notation, Options};
 use crate::records::{Buffer, Fields};
 use crate::split::PART_BYTES;
 use crate::tally::looks_like_number;
-use crate::{declared, parquet, partition};
+use crate::totals::{self, Totals};
+use crate::{declared, number, parquet, partition};
 
 /// Whether schema inference reads only a sample of the files, or all their content.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -162,7 +163,7 @@ impl Sniffer<'_> {
         Ok(())
     }
 
-    fn witness<'a>(&'a self, value: &'a str, line: Option<u64>) -> impl FnOnce() -> Option<Witness> + 'a {
+    fn witness<'a>(&'a self, value: &'a str, line: Option<u64>) -> impl Fn() -> Option<Witness> + 'a {
         move || Some(Witness { value: value.to_owned(), path: self.path.to_owned(), line })
     }
 
@@ -210,6 +211,7 @@ impl Sniffer<'_> {
                 "rows without any value are left out{first}. The option empty-rows=keep keeps them"
             ));
         }
+        warnings.extend(rows.totals.warning(is_last || self.depth == Depth::All));
         let nameless = found.names.is_none().then_some(found.width).filter(|width| *width > 0);
         let file = FileLayout { form, cuts, warnings, has_empty_rows: rows.has_empty, ..file.clone() };
         Ok(FileSchema { file, columns: rows.columns, nameless })
@@ -288,12 +290,15 @@ impl Sniffer<'_> {
                         chosen.check(value, Column::push).map_err(|cause| self.error(line, cause))?;
                     }
                     if rows.columns.is_open(at) && !value.trim_matches(' ').is_empty() {
-                        let seen = InferredType::of(value, self.options.notation);
-                        let is_number = !matches!(seen, InferredType::Text | InferredType::Boolean)
-                            || looks_like_number(value);
-                        rows.columns.tallies[at].add(value, is_number);
-                        rows.columns.add(at, seen, self.witness(value, line));
+                        self.add_field(rows, at, value, line);
                     }
+                }
+                let label = totals::label(fields.iter(record));
+                if self.depth == Depth::Sample && totals::is_label(label) {
+                    return Err(self.error(line, totals::UNCHECKED));
+                }
+                if let Some(line) = line {
+                    rows.totals.end_row(line, label, fields.get(record, 0) != Some(""));
                 }
             } else if fields.is_empty_row(record.as_bytes(), found.width) {
                 (rows.has_empty, rows.first_empty) = (true, rows.first_empty.or(line));
@@ -302,6 +307,20 @@ impl Sniffer<'_> {
             line = line.map(|line| line + lines);
             text.consume(length);
         }
+    }
+
+    /// Adds a value of the column `at` to the findings.
+    fn add_field(&self, rows: &mut Rows, at: usize, value: &str, line: Option<u64>) {
+        let seen = InferredType::of(value, self.options.notation);
+        let is_number =
+            !matches!(seen, InferredType::Text | InferredType::Boolean) || looks_like_number(value);
+        rows.columns.tallies[at].add(value, is_number);
+        if let (InferredType::Number(_), Some(_)) = (&seen, line)
+            && let Some(text) = number::normal(value.trim_matches(' '), self.options.notation)
+        {
+            rows.totals.add_number(at, text.parse().unwrap_or_default());
+        }
+        rows.columns.add(at, seen, self.witness(value, line));
     }
 
     fn json(&self, mut file: FileLayout, head: &[u8], is_last: bool) -> Result<FileSchema, Error> {
@@ -363,15 +382,8 @@ impl Sniffer<'_> {
                 if let Some(chosen) = &mut chosen[at] {
                     chosen.check(value, Column::push_json).map_err(|cause| self.error(line, cause))?;
                 }
-                if columns.is_open(at) {
-                    let seen = json::seen(value).map_err(|error| self.error(line, error))?;
-                    match Token::of(value) {
-                        Token::Null => {}
-                        Token::Text(text) => columns.tallies[at].add(value, looks_like_number(&text)),
-                        token => columns.tallies[at].add(value, matches!(token, Token::Number)),
-                    }
-                    columns.add(at, seen, self.witness(value, Some(line)));
-                }
+                let added = columns.add_json(at, value, self.witness(value, Some(line)));
+                added.map_err(|error| self.error(line, error))?;
             }
             line += lines(object.as_bytes());
             text.consume(to);
@@ -386,6 +398,7 @@ struct Rows {
     /// Whether there is a row in which all fields are empty.
     has_empty: bool,
     first_empty: Option<u64>,
+    totals: Totals,
 }
 
 /// A type that the user chose for a column.

@@ -8,6 +8,7 @@
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use serde::{Deserialize, Serialize};
 
+use crate::date::{self, DateOrders, Dates};
 use crate::given::{self, Given};
 use crate::number::{self, NumberType, Shape};
 use crate::options::Notation;
@@ -31,6 +32,8 @@ pub enum InferredType {
     QuotedTime(TimestampShape),
     /// A type that was not inferred: it is stored in a file, as in Parquet, or declared by the user.
     Given(Given),
+    /// Dates such as 05/03/2026. They stay text as long as both orders of day and month fit all of them.
+    NumericDate(DateOrders),
 }
 
 impl InferredType {
@@ -43,7 +46,12 @@ impl InferredType {
                 let number = number::normal(text, notation).and_then(|text| number::shape(&text));
                 match number {
                     Some(shape) => InferredType::Number(shape),
-                    None if time::date(text, notation.dates).is_some() => InferredType::Date,
+                    None if date::date(text, notation.dates).is_some() => InferredType::Date,
+                    None if notation.dates == Dates::Iso
+                        && let Some(orders) = DateOrders::of(text) =>
+                    {
+                        InferredType::NumericDate(orders)
+                    }
                     None => {
                         time::time(text).map_or(InferredType::Text, |(_, clock)| InferredType::Time(clock))
                     }
@@ -53,6 +61,7 @@ impl InferredType {
             _ if number::is_not_finite(text) => {
                 number::shape(text).map_or(InferredType::Text, InferredType::Number)
             }
+            _ if date::date(text, notation.dates).is_some() => InferredType::Date,
             _ => InferredType::Text,
         }
     }
@@ -97,6 +106,11 @@ impl InferredType {
             (seen, InferredType::Nothing) | (InferredType::Nothing, seen) => seen,
             (InferredType::Boolean, InferredType::Boolean) => InferredType::Boolean,
             (InferredType::Date, InferredType::Date) => InferredType::Date,
+            (InferredType::NumericDate(a), InferredType::NumericDate(b)) => {
+                a.merge(b).map_or(InferredType::Text, InferredType::NumericDate)
+            }
+            (InferredType::Date, dates @ InferredType::NumericDate(_))
+            | (dates @ InferredType::NumericDate(_), InferredType::Date) => dates,
             (InferredType::Number(a), InferredType::Number(b)) => InferredType::Number(a.merge(b)),
             (InferredType::Time(a), InferredType::Time(b)) => {
                 a.merge(b).map_or(InferredType::Text, InferredType::Time)
@@ -135,6 +149,16 @@ impl InferredType {
         *self == InferredType::Text
     }
 
+    /// Returns true if `holds` is true of some set of numbers in the type, also within lists and objects.
+    pub(crate) fn has_numbers(&self, holds: fn(&Shape) -> bool) -> bool {
+        match self {
+            InferredType::Number(shape) => holds(shape),
+            InferredType::List(items) => items.has_numbers(holds),
+            InferredType::Object(fields) => fields.iter().any(|(_, seen)| seen.has_numbers(holds)),
+            _ => false,
+        }
+    }
+
     pub fn data_type(&self) -> DataType {
         match self {
             InferredType::Nothing | InferredType::Text => DataType::Utf8,
@@ -145,7 +169,8 @@ impl InferredType {
                 NumberType::Decimal { scale } => DataType::Decimal128(number::DECIMAL_DIGITS, scale as i8),
                 NumberType::Text => DataType::Utf8,
             },
-            InferredType::Date => DataType::Date32,
+            InferredType::NumericDate(orders) if orders.only().is_none() => DataType::Utf8,
+            InferredType::Date | InferredType::NumericDate(_) => DataType::Date32,
             InferredType::Given(given) => given.0.clone(),
             InferredType::QuotedTime(clock) if !clock.has_offsets => DataType::Utf8,
             InferredType::Time(clock) | InferredType::QuotedTime(clock) => {

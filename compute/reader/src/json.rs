@@ -65,7 +65,14 @@ fn unescaped(json: &str) -> String {
 
 /// Infers the type of a value. A string stays text, even if it looks like a number.
 pub fn seen(json: &str) -> Result<InferredType, serde_json::Error> {
+    /// Lists and objects below this many levels stay text, so that no value overflows the stack.
+    const MAX_DEPTH: usize = 24;
+    seen_within(json, MAX_DEPTH)
+}
+
+fn seen_within(json: &str, depth: usize) -> Result<InferredType, serde_json::Error> {
     Ok(match Token::of(json) {
+        Token::List | Token::Object if depth == 0 => InferredType::Text,
         Token::Null => InferredType::Nothing,
         Token::Boolean => InferredType::Boolean,
         Token::Number => number::shape(json).map_or(InferredType::Text, InferredType::Number),
@@ -76,14 +83,14 @@ pub fn seen(json: &str) -> Result<InferredType, serde_json::Error> {
         Token::List => {
             let mut seen = InferredType::Nothing;
             for item in items(json)? {
-                seen.merge(self::seen(item)?);
+                seen.merge(seen_within(item, depth - 1)?);
             }
             InferredType::List(Box::new(seen))
         }
         Token::Object => {
             let mut fields = InferredType::Object(vec![]);
             for (name, value) in members(json)? {
-                fields.merge(InferredType::Object(vec![(name.into_owned(), self::seen(value)?)]));
+                fields.merge(InferredType::Object(vec![(name.into_owned(), seen_within(value, depth - 1)?)]));
             }
             fields
         }

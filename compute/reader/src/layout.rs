@@ -8,8 +8,10 @@ use std::sync::Arc;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 
+use crate::date::iso;
 use crate::inferred_type::InferredType;
 use crate::json::Arrangement;
+use crate::number::Shape;
 use crate::open::FileEncoding;
 use crate::options::Notation;
 use crate::records::Dialect;
@@ -139,6 +141,36 @@ pub struct ColumnLayout {
     pub witness: Option<Witness>,
     /// Whether the column is text, although most of its values look like numbers or times.
     pub has_numbers_as_text: bool,
+    /// The first value with more digits than a floating-point number holds.
+    pub rounded: Option<Witness>,
+}
+
+impl ColumnLayout {
+    /// Returns true if the column was inferred as dates that are written in another way than 2026-12-31.
+    pub fn has_local_dates(&self) -> bool {
+        match self.seen {
+            InferredType::NumericDate(orders) => orders.only().is_some(),
+            InferredType::Date => {
+                self.witness.as_ref().is_some_and(|it| iso(it.value.trim().as_bytes()).is_none())
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns true if the column has dates in which day and month cannot be told apart.
+    pub fn has_ambiguous_dates(&self) -> bool {
+        matches!(self.seen, InferredType::NumericDate(orders) if orders.only().is_none())
+    }
+
+    /// Returns a warning if the column is read as doubles, although they cannot hold one of its values.
+    pub fn rounding_warning(&self) -> Option<String> {
+        let value = self.rounded.as_ref().filter(|_| self.seen.has_numbers(Shape::loses_digits))?;
+        Some(format!(
+            "{value} has more digits than a double holds, so distinct values of {0} may become equal. The option \
+             type.{0}=text keeps all digits",
+            self.name
+        ))
+    }
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]

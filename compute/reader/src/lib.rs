@@ -12,16 +12,18 @@
 //! | `options` | settings that override inference |
 //! | `open` | compression and encodings |
 //! | `records`, `json` | where a record ends, and its values |
-//! | `dialect`, `heading` | separator and quotes of a CSV file; its title and header |
+//! | `dialect`, `heading`, `totals` | separator and quotes of a CSV file; its title and header; rows with sums |
 //! | `parquet`, `int96` | Parquet files, and the times that Spark writes into them |
 //! | `partition` | folders such as `year=2026` |
-//! | `number`, `time`, `inferred_type`, `tally` | which type holds a column |
+//! | `number`, `date`, `time`, `inferred_type`, `tally` | which type holds a column |
 //! | `given`, `declared`, `convert` | types that files store or users declare |
 //! | `infer`, `merge`, `layout` | what is known before a table is read |
 //! | `split`, `read`, `column` | reading the table |
+//! | `objects` | JSON objects that are not in files |
 
 mod column;
 mod convert;
+mod date;
 mod declared;
 mod dialect;
 mod given;
@@ -33,6 +35,7 @@ mod json;
 mod layout;
 mod merge;
 mod number;
+mod objects;
 mod open;
 mod options;
 mod parquet;
@@ -42,14 +45,17 @@ mod records;
 mod split;
 mod tally;
 mod time;
+mod totals;
 
 pub use self::parquet::{Bounds, bounds};
+pub use date::{Dates, looks_like_date};
 pub use infer::{Depth, infer};
 pub use inferred_type::InferredType;
 pub use json::Arrangement;
 pub use layout::{ColumnLayout, Error, FileLayout, Form, Layout, Witness};
+pub use objects::{Misfit, ObjectInference, ObjectReader};
 pub use open::{Compression, FileEncoding};
-pub use options::{Dates, Format, Notation, Options};
+pub use options::{Format, Notation, Options};
 pub use read::Reader;
 pub use records::Dialect;
 pub use split::{Split, splits, splits_of};

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use crate::dialect::unnamed;
 use crate::inferred_type::InferredType;
+use crate::json::{self, Token};
 use crate::layout::{ColumnLayout, Error, FileLayout, Form, Layout, Witness};
 use crate::options::Options;
-use crate::tally::Tally;
+use crate::tally::{Tally, looks_like_number};
 use crate::{declared, given, partition};
 
 /// The names and types of columns, and the values that determined the types.
@@ -32,6 +33,7 @@ impl Columns {
             seen: InferredType::Nothing,
             witness: None,
             has_numbers_as_text: false,
+            rounded: None,
         });
         self.tallies.push(Tally::default());
         self.known.insert(name.to_owned(), self.all.len() - 1);
@@ -43,11 +45,14 @@ impl Columns {
         !self.all[at].seen.is_settled() || !self.tallies[at].has_enough()
     }
 
-    pub fn add(&mut self, at: usize, seen: InferredType, witness: impl FnOnce() -> Option<Witness>) {
+    pub fn add(&mut self, at: usize, seen: InferredType, witness: impl Fn() -> Option<Witness>) {
         let column = &mut self.all[at];
         // Fast path: most values leave the column's type unchanged.
         if column.seen.is_settled() || seen == InferredType::Nothing || seen == column.seen {
             return;
+        }
+        if column.rounded.is_none() && seen.has_numbers(|shape| shape.is_rounded) {
+            column.rounded = witness();
         }
         let mut merged = column.seen.clone();
         merged.merge(seen);
@@ -55,6 +60,24 @@ impl Columns {
             column.witness = witness();
         }
         column.seen = merged;
+    }
+
+    /// Adds a value of JSON.
+    pub fn add_json(
+        &mut self,
+        at: usize,
+        value: &str,
+        witness: impl Fn() -> Option<Witness>,
+    ) -> serde_json::Result<()> {
+        if self.is_open(at) {
+            match Token::of(value) {
+                Token::Null => {}
+                Token::Text(text) => self.tallies[at].add(value, looks_like_number(&text)),
+                token => self.tallies[at].add(value, matches!(token, Token::Number)),
+            }
+            self.add(at, json::seen(value)?, witness);
+        }
+        Ok(())
     }
 
     /// Returns this table's spelling of a column name from another file, ignoring case: `ID` maps to `Id`.
@@ -80,6 +103,7 @@ impl Columns {
             let place = is_needed.then(|| self.position(&name));
             if let Some(place) = place {
                 check_types(&self.all[place], column, &schema.file.path)?;
+                self.all[place].rounded = self.all[place].rounded.take().or_else(|| column.rounded.clone());
                 self.add(place, column.seen.clone(), || column.witness.clone());
                 self.tallies[place].merge(&tallies[at]);
             }
@@ -177,10 +201,8 @@ pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool)
         files.push(file);
     }
     let mut columns = with_types(table.all, &files, options)?;
-    for (column, tally) in columns.iter_mut().zip(&table.tallies) {
-        let is_guessed = column.witness.is_some() && !options.is_text;
-        column.has_numbers_as_text =
-            is_guessed && column.seen.data_type().is_string() && tally.has_mostly_numbers();
+    if !options.is_text {
+        mark_numbers_as_text(&mut columns, &table.tallies);
     }
     let keeps_empty_rows = options.keeps_empty_rows;
     Ok(Layout {
@@ -192,6 +214,14 @@ pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool)
         keeps_empty_rows,
         left_out: vec![],
     })
+}
+
+/// Marks the columns that were inferred as text, although most of their values look like numbers or times.
+pub fn mark_numbers_as_text(columns: &mut [ColumnLayout], tallies: &[Tally]) {
+    for (column, tally) in columns.iter_mut().zip(tallies) {
+        column.has_numbers_as_text =
+            column.witness.is_some() && column.seen.data_type().is_string() && tally.has_mostly_numbers();
+    }
 }
 
 /// Maps each column of a file to its declared column.

@@ -28,6 +28,8 @@ pub struct Shape {
     pub is_exact: bool,
     /// Whether some integer is not within the range of `i64`.
     pub is_large: bool,
+    /// Whether some number is not a way to print any floating-point number, so that it would be rounded.
+    pub is_rounded: bool,
 }
 
 /// The column type that is chosen for a set of numbers.
@@ -59,7 +61,13 @@ impl Shape {
             is_precise: self.is_precise || other.is_precise,
             is_exact: self.is_exact || other.is_exact,
             is_large: self.is_large || other.is_large,
+            is_rounded: self.is_rounded || other.is_rounded,
         }
+    }
+
+    /// Returns true if the numbers become floating-point numbers, and one of them is rounded.
+    pub fn loses_digits(&self) -> bool {
+        self.is_rounded && matches!(self.number_type(), NumberType::Float64 { .. })
     }
 
     pub fn number_type(&self) -> NumberType {
@@ -135,7 +143,9 @@ pub fn shape(text: &str) -> Option<Shape> {
     let digits = || whole.iter().chain(behind).skip_while(is_zero).count();
     if has_exponent {
         let value: f64 = text.parse().ok()?;
-        return (value.is_finite() && (value != 0.0 || digits() == 0)).then_some(floating);
+        let is_rounded = (whole.len() + behind.len() > 15 || value.is_subnormal()) && !is_printed_float(text);
+        return (value.is_finite() && (value != 0.0 || digits() == 0))
+            .then_some(Shape { is_rounded, ..floating });
     }
     let zeros = behind.iter().rev().take_while(is_zero).count();
     let is_precise = whole.len() + behind.len() > 15 && !is_kept_by_float(text);
@@ -147,6 +157,21 @@ pub fn shape(text: &str) -> Option<Shape> {
         is_precise,
         is_exact: is_precise && (zeros == behind.len() || digits() > FLOAT_DIGITS + zeros),
         is_large: fraction.is_none() && whole.len() > 18 && text.parse::<i64>().is_err(),
+        is_rounded: is_precise && !is_printed_float(text),
+    })
+}
+
+/// Returns true if a text has the digits with which the nearest floating-point number is printed: either the
+/// fewest that identify it, or as many as the text has, as in NumPy's 1.000000000000000056e-01.
+fn is_printed_float(text: &str) -> bool {
+    let significant = |text: &str| {
+        let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
+        String::from_iter(mantissa.chars().filter(char::is_ascii_digit)).trim_matches('0').to_owned()
+    };
+    let digits = significant(text);
+    text.parse::<f64>().is_ok_and(|value| {
+        digits == significant(&format!("{value:e}"))
+            || digits == significant(&format!("{value:.*e}", digits.len().saturating_sub(1)))
     })
 }
 
@@ -188,8 +213,8 @@ pub fn int64(text: &str) -> Option<i64> {
 
 /// Parses a number of a column whose type is [`NumberType::Float64`].
 #[inline]
-pub fn float64(text: &str, is_final: bool) -> Option<f64> {
-    short_float(text.as_bytes()).or_else(|| long_float(text, is_final))
+pub fn float64(text: &str, is_final: bool, may_round: bool) -> Option<f64> {
+    short_float(text.as_bytes()).or_else(|| long_float(text, is_final, may_round))
 }
 
 /// Parses a number of up to 15 digits by dividing its digits, read as an integer, by a power of ten. Both
@@ -222,11 +247,11 @@ fn short_float(text: &[u8]) -> Option<f64> {
     is_plain.then_some(if is_negative { -value } else { value })
 }
 
-fn long_float(text: &str, is_final: bool) -> Option<f64> {
+fn long_float(text: &str, is_final: bool, may_round: bool) -> Option<f64> {
     let shape = shape(text)?;
     let fits = if is_final { !shape.is_exact } else { !shape.has_zeros && !shape.is_precise };
     // Drop the sign of `-nan`, which C prints: a negative NaN would sort before all numbers.
-    let value = text.parse().ok().filter(|_| fits);
+    let value = text.parse().ok().filter(|_| fits && (may_round || !shape.is_rounded));
     value.map(|value: f64| if value.is_nan() { f64::NAN } else { value })
 }
 

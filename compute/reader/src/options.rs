@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::date::Dates;
 use crate::inferred_type::InferredType;
 
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
@@ -15,17 +16,6 @@ pub enum Format {
     Parquet,
     /// Plain text, read as lines that are not split into columns.
     Text,
-}
-
-/// The date format to accept in addition to the ISO format (2026-12-31).
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub enum Dates {
-    #[default]
-    Iso,
-    /// 31.12.2026, 31/12/2026 or 31-12-2026.
-    DayFirst,
-    /// 12/31/2026, 12.31.2026 or 12-31-2026.
-    MonthFirst,
 }
 
 /// How numbers and dates are written.
@@ -69,6 +59,8 @@ pub struct Options {
     pub root: Option<PathBuf>,
     /// Whether text columns of Parquet files are read as Arrow's type `Utf8View`.
     pub has_views: bool,
+    /// The version of a Delta Lake table; by default its latest.
+    pub version: Option<u64>,
 }
 
 impl Options {
@@ -91,6 +83,9 @@ impl Options {
                 let lines = value.parse().map_err(|_| format!("skip={value}: write a number of lines"))?;
                 self.skip = Some(lines);
             }
+            "version" => {
+                self.version = Some(value.parse().map_err(|_| format!("version={value}: write a number"))?);
+            }
             "comment" => self.comment = Some(byte(name, value)?),
             "encoding" => {
                 let known = encoding_rs::Encoding::for_label(value.as_bytes());
@@ -112,7 +107,7 @@ impl Options {
             _ => {
                 return Err(format!(
                     "there is no option {name}: comment, dates, decimal, empty-rows, encoding, escape, format, header, quote, \
-                     separator, skip, table-log, type.COLUMN"
+                     separator, skip, table-log, type.COLUMN, version"
                 ));
             }
         }

@@ -134,7 +134,7 @@ pub fn infer(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result
         let witness = Witness { value: seen.type_name(), path: path.to_owned(), line: None };
         let is_number = field.data_type().is_numeric() || field.data_type().is_temporal();
         columns.tallies[expected].add("", is_number);
-        columns.add(expected, seen, || Some(witness));
+        columns.add(expected, seen, || Some(witness.clone()));
     }
     let form = Form::Parquet { groups, columns: vec![], nanoseconds };
     Ok(FileSchema {

@@ -14,6 +14,7 @@ use crate::layout::{Error, FileLayout, Form, Layout};
 use crate::parquet::Batches;
 use crate::records::{Buffer, Dialect, Fields};
 use crate::split::Split;
+use crate::totals;
 
 /// A batch ends at this many bytes of text, so that long records do not pile up.
 const BATCH_BYTES: u64 = 4 << 20;
@@ -218,6 +219,9 @@ impl Part {
             if !self.fields.is_blank(&self.text.data()[..length], self.places.len()) {
                 let record = utf8(&self.text.data()[..length]).map_err(failed)?;
                 check_width(&self.fields, record, self.places.len()).map_err(failed)?;
+                if !layout.is_complete && totals::is_label(totals::label(self.fields.iter(record))) {
+                    return Err(failed(totals::UNCHECKED.into()));
+                }
                 for (place, value) in self.places.iter().zip(self.fields.iter(record)) {
                     let fits = match place {
                         Place::Column(place) => columns[*place].1.push(value),

@@ -1,6 +1,8 @@
 //! Detects whether a text column was meant to hold numbers or times. Users are warned when they sort by such
 //! a column, because its values are compared as text.
 
+use crate::date::looks_like_date;
+
 /// A column with at most this many distinct non-numeric values, such as `NA` and `-`, still counts as mostly
 /// numeric, however often these values occur. They are treated as placeholders for missing values.
 const PLACEHOLDERS: usize = 3;
@@ -58,8 +60,6 @@ pub fn looks_like_number(text: &str) -> bool {
         .find(|character: char| !character.is_ascii_digit())
         .is_some_and(|at| matches!((at, inner.as_bytes()[at]), (4, b'-') | (2, b':')));
     let is_part = |character: char| character.is_ascii_digit() || " .,'-+/:eE".contains(character);
-    inner.starts_with(|first: char| first.is_ascii_digit())
-        && inner.chars().all(is_part)
-        && !is_code
-        && !is_sorted
+    let is_numeric = inner.starts_with(|first: char| first.is_ascii_digit()) && inner.chars().all(is_part);
+    is_numeric && !is_code && !is_sorted || !is_numeric && looks_like_date(text)
 }

@@ -1,11 +1,11 @@
-//! Dates and times as text.
+//! Timestamps as text.
 
 use std::cmp::max;
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime};
 use serde::{Deserialize, Serialize};
 
-use crate::options::Dates;
+use crate::date::{self, Dates, EPOCH_DAY, date, number};
 
 /// The zone and precision that a set of times needs.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -46,34 +46,6 @@ impl TimestampShape {
     }
 }
 
-fn number(text: &[u8]) -> Option<u32> {
-    let digit = |value: u32, byte: &u8| byte.is_ascii_digit().then(|| value * 10 + u32::from(byte - b'0'));
-    if text.is_empty() || text.len() > 9 { None } else { text.iter().try_fold(0, digit) }
-}
-
-/// Parses a date into days since the Unix epoch.
-pub fn date(text: &str, dates: Dates) -> Option<i32> {
-    let bytes = text.as_bytes();
-    let found = match (bytes, dates) {
-        ([year @ .., b'-', _, _, b'-', _, _], _) if year.len() == 4 => {
-            NaiveDate::from_ymd_opt(number(year)? as i32, number(&bytes[5..7])?, number(&bytes[8..])?)?
-        }
-        (_, Dates::Iso) => return None,
-        _ => {
-            let mark = bytes.iter().find(|byte| !byte.is_ascii_digit())?;
-            let parts: Vec<&[u8]> = bytes.split(|byte| byte == mark).collect();
-            let [first, second, year] = parts[..] else { return None };
-            let is_short = first.len() <= 2 && second.len() <= 2 && year.len() == 4;
-            if !b"./-".contains(mark) || !is_short {
-                return None;
-            }
-            let (day, month) = if dates == Dates::DayFirst { (first, second) } else { (second, first) };
-            NaiveDate::from_ymd_opt(number(year)? as i32, number(month)?, number(day)?)?
-        }
-    };
-    Some(found.num_days_from_ce() - 719_163)
-}
-
 /// Parses a date and a time of day, such as 2026-12-31T23:59:59.5+01:00. The `T` can be a space, and
 /// everything after the minutes is optional.
 pub fn time(text: &str) -> Option<(NaiveDateTime, TimestampShape)> {
@@ -81,7 +53,7 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, TimestampShape)> {
     if bytes.len() < 16 || !b"T ".contains(&bytes[10]) || bytes[13] != b':' {
         return None;
     }
-    let day = date(text.get(..10)?, Dates::Iso)?;
+    let day = date::iso(&bytes[..10])?;
     let (hour, minute) = (number(&bytes[11..13])?, number(&bytes[14..16])?);
     let (mut second, mut nanoseconds, mut digits, mut rest) = (0, 0, 0, &bytes[16..]);
     if let [b':', tens, ones, after @ ..] = rest {
@@ -109,7 +81,6 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, TimestampShape)> {
         }
         _ => return None,
     };
-    let day = NaiveDate::from_num_days_from_ce_opt(day + 719_163)?;
     let time = NaiveTime::from_hms_nano_opt(hour, minute, second, nanoseconds)?;
     let time = NaiveDateTime::new(day, time);
     let clock = TimestampShape {
@@ -126,7 +97,7 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, TimestampShape)> {
 /// too, and means midnight.
 pub fn ticks(text: &str, of: TimestampShape, dates: Dates) -> Option<i64> {
     let midnight = || {
-        let day = NaiveDate::from_num_days_from_ce_opt(date(text, dates)? + 719_163)?;
+        let day = NaiveDate::from_num_days_from_ce_opt(date(text, dates)? + EPOCH_DAY)?;
         Some((day.and_time(NaiveTime::MIN), TimestampShape::default()))
     };
     let (time, clock) = time(text).or_else(midnight)?;

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::data::{folder, names};
 
 /// The path of the `quorate` binary of the main workspace. Cargo first brings it up to date.
-static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
+pub static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--bin", "quorate", "--target-dir", "target"]).current_dir(&root);
@@ -89,6 +89,7 @@ pub struct Cluster {
     /// The environment variables for all processes that start from now on.
     pub variables: Vec<(&'static str, String)>,
     pub s3_port: u16,
+    kafka_port: u16,
     url: String,
     _store: Process,
     folder: TempDir,
@@ -109,10 +110,10 @@ impl Cluster {
     /// Starts only the store.
     pub fn without_processes(program: PathBuf) -> Self {
         let folder = folder(&[]);
-        let (port, s3_port, store) = start_store(folder.path());
+        let ([port, s3_port, kafka_port], store) = start_store(folder.path());
         let url = format!("http://127.0.0.1:{port}");
         let (schedulers, executors, variables) = (vec![], vec![], vec![]);
-        Cluster { program, schedulers, executors, variables, url, s3_port, _store: store, folder }
+        Cluster { program, schedulers, executors, variables, url, s3_port, kafka_port, _store: store, folder }
     }
 
     /// Returns the store's URL.
@@ -129,10 +130,12 @@ impl Cluster {
     /// Sets the environment variables of a command, so that it reaches this store and no other.
     pub fn configure(&self, command: &mut Command) {
         command.env("ETCDCTL_ENDPOINTS", &self.url).env_remove("QUORATE_COMPUTE_SECRET_FILE");
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"AWS_"))
-        {
-            command.env_remove(name);
+        for (name, _) in std::env::vars_os() {
+            if ["AWS_", "KAFKA_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+                command.env_remove(name);
+            }
         }
+        command.env("QUORATE_KAFKA_SERVER", format!("127.0.0.1:{}", self.kafka_port));
         command.envs(self.variables.iter().cloned());
     }
 
@@ -220,15 +223,21 @@ impl Drop for Cluster {
     }
 }
 
-/// Starts the store, and returns its client port and its S3 port. The store also needs the client port plus 1
+/// Starts the store, and returns its ports for etcd, S3 and Kafka. The store also needs the first plus 1
 /// for its peers. That port may be in use, so a failed start is retried with other ports.
-fn start_store(folder: &Path) -> (u16, u16, Process) {
+fn start_store(folder: &Path) -> ([u16; 3], Process) {
     for _ in 0..20 {
-        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [port, s3_port] = listeners.map(|listener| listener.local_addr().unwrap().port());
+        let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [port, s3_port, kafka_port] = listeners.map(|listener| listener.local_addr().unwrap().port());
         let mut store = Command::new(&*STORE);
         store.args(["dev", "--nodes", "1", "--client-port", &port.to_string()]);
-        store.args(["--s3-port", &s3_port.to_string(), "--data-dir"]);
+        store.args([
+            "--s3-port",
+            &s3_port.to_string(),
+            "--kafka-port",
+            &kafka_port.to_string(),
+            "--data-dir",
+        ]);
         let mut store = start(store.arg(folder.join("store")), folder, "store");
         let (mut is_ready, mut has_ended) = (false, false);
         wait_until("the store is ready, or has ended", || {
@@ -237,7 +246,7 @@ fn start_store(folder: &Path) -> (u16, u16, Process) {
             is_ready || has_ended
         });
         if is_ready && !has_ended {
-            return (port, s3_port, store);
+            return ([port, s3_port, kafka_port], store);
         }
     }
     panic!("the store does not start: {}", fs::read_to_string(folder.join("store.log")).unwrap());

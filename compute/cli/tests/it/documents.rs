@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use crate::bucket::Bucket;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, STORE};
 use crate::data::folder;
 
 /// Shell code that runs before the documented commands. It starts `quorate-compute cluster` in the
@@ -18,6 +18,7 @@ quorate-compute() {
         *) "$PROGRAM" "$@" ;;
     esac
 }
+quorate() { "$STORE" "$@"; }
 cargo() { :; }
 trap 'kill -INT $!; wait' EXIT
 "#;
@@ -38,6 +39,7 @@ fn commands_run_as_documented() {
     let page = concat!(
         include_str!("../../../../docs/compute/README.md"),
         include_str!("../../../../docs/compute/files.md"),
+        include_str!("../../../../docs/compute/topics.md"),
         include_str!("../../../../docs/compute/datasets.md"),
         include_str!("../../../../docs/compute/mapreduce.md"),
         include_str!("../../../../docs/compute/cluster.md"),
@@ -46,13 +48,14 @@ fn commands_run_as_documented() {
     let script = READER.to_owned() + &blocks.collect::<String>();
     let mut reader = Command::new("bash");
     reader.args(["-c", &script]).current_dir(folder.path());
-    reader.env("PROGRAM", &cluster.program);
+    reader.env("PROGRAM", &cluster.program).env("STORE", &*STORE);
     cluster.configure(&mut reader);
     let output = reader.output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{script}\n{printed}\n{}", String::from_utf8_lossy(&output.stderr));
     // The output has the answer to the query, and the word counts from the cluster.
     assert!(printed.contains('2') && printed.contains("two\t2\n"), "{printed}");
+    assert!(printed.contains("| apples | 3 "), "{printed}");
     let counts = fs::read_dir(folder.path().join("counts")).unwrap();
     assert!(counts.count() > 0);
     assert!(bucket.texts("words").values().any(|text| text.contains("two\t2\n")));

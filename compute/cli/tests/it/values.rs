@@ -63,6 +63,70 @@ fn a_long_integer_keeps_its_digits() {
 }
 
 #[test]
+fn a_double_rounds_no_value_without_a_warning() {
+    let distinct = "SELECT count(DISTINCT x) AS n FROM t";
+    let late = "2.5e0,some text to fill the sample\n".repeat(40_000) + "9007199254740993e0,\n";
+    for (rows, value) in [
+        ("1.00000000000000000001e3,\n1.00000000000000000002e3,\n", "1.00000000000000000001e3"),
+        ("9.007199254740992E+15,\n9.007199254740993E+15,\n", "9.007199254740993E+15"),
+        ("NaN,\n1.0,\n1.0000000000000001,\n", "1.0000000000000001"),
+        ("1.2345678e-320,\n1.2345679e-320,\n", "1.2345678e-320"),
+        (&late, "9007199254740993e0"),
+    ] {
+        let shell = Shell::new(&[("a.csv", &format!("x,note\n{rows}"))]);
+        shell.warned("a.csv", distinct, &format!("\"{value}\" in a.csv"));
+        shell.answer("a.csv type.x=text", distinct);
+        shell.answer("a.csv", "SELECT count(note) FROM t");
+    }
+    let shell = Shell::new(&[("a.json", "{\"x\":[{\"y\":1.00000000000000000001e3}]}\n")]);
+    shell.warned("a.json", ALL, "has more digits than a double holds");
+}
+
+#[test]
+fn long_fractions_are_compared_exactly() {
+    let shell = Shell::new(&[("a.csv", "x\n0.1\n0.10000000000000000001\n0.10000000000000000002\n")]);
+    for filter in [
+        "x = 0.1",
+        "0.1 = x",
+        "x = 0.10000000000000000001",
+        "x > 0.10000000000000000001",
+        "x IN (0.10000000000000000001, 5)",
+    ] {
+        assert_eq!(
+            shell.answer("a.csv", &format!("SELECT count(*) AS n FROM t WHERE {filter}")),
+            "n\n1\n",
+            "{filter}"
+        );
+    }
+}
+
+#[test]
+fn a_function_of_text_names_the_column_that_is_a_number() {
+    let shell = Shell::new(&[("a.csv", "town,zip\nYork,12345\nBath,54321\n")]);
+    for query in [
+        "SELECT substr(zip, 1, 2) FROM t",
+        "SELECT town FROM t WHERE substr(zip, 1, 2) = '12'",
+        "SELECT town FROM t WHERE town IN (SELECT substring(zip FROM 1 FOR 2) FROM t)",
+        "SELECT town FROM t WHERE zip LIKE '12%'",
+        "SELECT town FROM t WHERE starts_with(zip, '12')",
+    ] {
+        shell.refused(
+            "a.csv",
+            query,
+            "zip is bigint because of \"12345\" in a.csv, line 2. The option type.zip=text",
+        );
+        shell.answer("a.csv type.zip=text", query);
+    }
+}
+
+#[test]
+fn deeply_nested_json_is_text_below_some_depth() {
+    let shell =
+        Shell::new(&[("a.json", &format!("{{\"x\":{}1{}}}", "[".repeat(50_000), "]".repeat(50_000)))]);
+    assert_eq!(shell.answer("a.json", "SELECT count(x) AS n FROM t"), "n\n1\n");
+}
+
+#[test]
 fn a_median_has_the_digit_that_it_needs_and_is_not_made_of_times() {
     let shell = Shell::new(&[("a.csv", "p,n,at\n1.10,1,2026-01-01T00:00:00\n1.15,2,2026-01-01T00:00:05\n")]);
     let medians = shell.answer("a.csv", "SELECT median(p), median(n) FROM t");

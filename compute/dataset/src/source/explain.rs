@@ -2,14 +2,35 @@
 
 use std::ops::ControlFlow;
 
+use datafusion::catalog::TableProvider;
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{Expr, visit_expressions_mut};
-use quorate_reader::ColumnLayout;
+use quorate_reader::{ColumnLayout, looks_like_date};
 
 use crate::error::unreadable;
 use crate::source::files::FileTable;
 use crate::source::query::{column_name, for_each_expression};
+use crate::source::topic::TopicTable;
+
+const LIKE: &str = "LIKE";
+
+/// Returns the columns of a table whose types are inferred from its values.
+pub fn inferred_columns(table: &dyn TableProvider) -> Vec<ColumnLayout> {
+    let of_files = table.downcast_ref::<FileTable>().map(|files| files.layout().columns.clone());
+    of_files.or_else(|| table.downcast_ref().map(TopicTable::inferred_columns)).unwrap_or_default()
+}
+
+/// Returns the name of the function or operator that rejects the type of an argument, if that is the error.
+pub fn refusing_function(error: &DataFusionError) -> Option<String> {
+    let text = error.strip_backtrace();
+    if text.contains("in LIKE expression") || text.contains("in ILIKE expression") {
+        return Some(LIKE.into());
+    }
+    let name = |before: &str| Some(text.split_once(before)?.1.split_once(['\'', '('])?.0.to_owned());
+    name("No function matches the given name and argument types '")
+        .or_else(|| name("Function '").filter(|_| text.contains("' failed to match any signature")))
+}
 
 pub fn is_unknown_name(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::SchemaError(cause, _) if matches!(**cause, SchemaError::FieldNotFound { .. }))
@@ -26,9 +47,14 @@ pub fn mentions(statement: &Statement, column: &str) -> bool {
 }
 
 /// Replaces a statement's `error` with a more helpful one if the cause lies in the files of `tables`, or in
-/// the type of a function's argument. Other errors are returned unchanged.
-pub fn explain(statement: &Statement, tables: &[FileTable], error: DataFusionError) -> DataFusionError {
-    let text = error.strip_backtrace();
+/// the type of a function's argument. `columns` are those with inferred types. Other errors are returned
+/// unchanged.
+pub fn explain(
+    statement: &Statement,
+    tables: &[FileTable],
+    columns: Vec<ColumnLayout>,
+    error: DataFusionError,
+) -> DataFusionError {
     for table in tables {
         let layout = table.layout();
         match (&layout.files[..], &table.without_columns) {
@@ -45,34 +71,63 @@ pub fn explain(statement: &Statement, tables: &[FileTable], error: DataFusionErr
             _ => {}
         }
     }
-    let function = text
-        .split_once("Function '")
-        .and_then(|(_, rest)| rest.split_once("' failed to match any signature"));
-    match function {
-        Some((function, _)) => unreadable(wrong_argument(statement, tables, function)),
+    // DataFusion lists the function's signatures.
+    let signatures =
+        error.strip_backtrace().split_once("Candidate functions").map(|(_, rest)| rest.to_owned());
+    let takes_text =
+        signatures.is_none_or(|it| it.contains("Utf8") || it.contains("String") || it.contains("str:"));
+    match refusing_function(&error) {
+        Some(function) => unreadable(wrong_argument(statement, columns, &function, takes_text)),
         None => error,
     }
 }
 
-/// Returns the error message for a function that rejects its argument's type. If the argument is a column
-/// whose type was inferred as text, the message quotes the value that caused this inference.
-fn wrong_argument(statement: &Statement, tables: &[FileTable], function: &str) -> String {
+/// Returns the names of the columns in the arguments of a function's calls, in lower case.
+fn arguments(statement: &Statement, function: &str) -> Vec<String> {
     let mut arguments = vec![];
     for_each_expression(&mut statement.clone(), &mut |expression| {
-        if let Expr::Function(call) = expression
-            && call.name.to_string().eq_ignore_ascii_case(function)
-        {
-            let _ = visit_expressions_mut(&mut call.args, |argument| {
+        let is_call = match expression {
+            Expr::Function(call) => call.name.to_string().eq_ignore_ascii_case(function),
+            Expr::Substring { .. } => function == "substr",
+            Expr::Trim { .. } => function.ends_with("trim"),
+            Expr::Position { .. } => function == "strpos",
+            Expr::Extract { .. } => function == "date_part",
+            Expr::Like { .. } | Expr::ILike { .. } => function == LIKE,
+            _ => false,
+        };
+        if is_call {
+            let _ = visit_expressions_mut(expression, |argument| {
                 arguments.extend(column_name(argument).map(|name| name.value.to_lowercase()));
                 ControlFlow::<()>::Continue(())
             });
         }
     });
-    let columns = tables.iter().flat_map(|table| table.layout().columns.clone());
-    let texts: Vec<ColumnLayout> =
-        columns.filter(|column| column.witness.is_some() && column.seen.data_type().is_string()).collect();
-    let mut meant: Vec<&ColumnLayout> =
-        texts.iter().filter(|column| arguments.contains(&column.name.to_lowercase())).collect();
+    arguments
+}
+
+/// Returns the error message for a function that rejects its argument's type. If the argument is a column
+/// whose type was inferred, the message quotes the value that caused this inference.
+fn wrong_argument(
+    statement: &Statement,
+    columns: Vec<ColumnLayout>,
+    function: &str,
+    takes_text: bool,
+) -> String {
+    let arguments = arguments(statement, function);
+    let inferred = columns.into_iter().filter(|column| column.witness.is_some());
+    let (texts, typed): (Vec<_>, Vec<_>) = inferred.partition(|column| column.seen.data_type().is_string());
+    let is_argument = |column: &&ColumnLayout| arguments.contains(&column.name.to_lowercase());
+    if let Some(column) =
+        typed.iter().find(is_argument).filter(|_| takes_text || !texts.iter().any(|it| is_argument(&it)))
+    {
+        let name = &column.name;
+        let type_name = column.seen.type_name();
+        return format!(
+            "{function} does not take {type_name}: {}. The option type.{name}=text reads it as text, and CAST converts it",
+            why_type(column)
+        );
+    }
+    let mut meant: Vec<&ColumnLayout> = texts.iter().filter(is_argument).collect();
     if meant.is_empty() {
         // No argument has the name of a text column, but a subquery may have renamed one. Fall back to the
         // text columns that hold mostly numbers and are mentioned anywhere in the statement.
@@ -82,23 +137,26 @@ fn wrong_argument(statement: &Statement, tables: &[FileTable], function: &str) -
             .collect();
     }
     let Some(first) = meant.first() else { return format!("{function} does not take values of this type") };
-    let causes: Vec<String> = meant.iter().map(|column| why_text(column)).collect();
+    let causes: Vec<String> = meant.iter().map(|column| why_type(column)).collect();
     format!("{function} does not take text: {}. {}", causes.join("; "), remedy(first))
 }
 
-pub fn why_text(column: &ColumnLayout) -> String {
+pub fn why_type(column: &ColumnLayout) -> String {
     let because = column.witness.as_ref().map(|witness| format!(" because of {witness}"));
-    format!("{} is text{}", column.name, because.unwrap_or_default())
+    format!("{} is {}{}", column.name, column.seen.type_name(), because.unwrap_or_default())
 }
 
 /// Returns advice on how to read a text column as numbers or dates.
 pub fn remedy(column: &ColumnLayout) -> &'static str {
     let value = column.witness.as_ref().map_or("", |witness| &witness.value);
     let is_number = |text: &str| text.parse::<i64>().is_ok();
-    let is_date = value.split(['.', '/', '-']).map(str::len).eq([2, 2, 4])
+    let is_date = matches!(Vec::from_iter(value.split(['.', '/', '-']).map(str::len))[..], [1..=2, 1..=2, 4])
         && is_number(&value.replace(['.', '/', '-'], ""));
     match () {
         () if is_date => "The option dates=day-first or dates=month-first reads such dates",
+        () if looks_like_date(value) || value.matches('/').count() == 2 => {
+            "to_date(..., FORMAT) and to_timestamp(..., FORMAT) read other dates and times, with a FORMAT such as '%d %b %y'"
+        }
         () if value.split(',').skip(1).all(|group| group.len() == 3)
             && value.contains(',')
             && is_number(&value.replace(',', "")) =>

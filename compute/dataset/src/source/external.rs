@@ -17,6 +17,7 @@ use quorate_reader::{Format, InferredType, Options};
 
 use crate::error::unreadable;
 use crate::plan::Plan;
+use crate::source::delta::DeltaTable;
 use crate::source::files::{FileTable, for_queries};
 use crate::source::inputs::{Inputs, blocking};
 
@@ -37,6 +38,7 @@ pub fn install(session: &SessionContext) {
     let state = session.state_ref();
     let mut state = state.write();
     let factories = state.table_factories_mut();
+    factories.insert("DELTA".to_owned(), Arc::new(DeltaFactory));
     let formats = [
         ("CSV", Format::Csv),
         ("JSON", Format::Json),
@@ -114,6 +116,29 @@ impl TableProviderFactory for Factory {
         let schema = Arc::new(Schema::new(options.columns.iter().map(field).collect::<Vec<_>>()));
         let (definition, writer) = (table.clone(), self.other.clone());
         Ok(Arc::new(Declared { pattern, options, schema, definition, writer, _found: found }))
+    }
+}
+
+#[derive(Debug)]
+struct DeltaFactory;
+
+#[async_trait]
+impl TableProviderFactory for DeltaFactory {
+    async fn create(&self, _: &dyn Session, table: &CreateExternalTable) -> Result<Arc<dyn TableProvider>> {
+        let ([folder], true) = (&table.locations[..], table.schema.fields().is_empty()) else {
+            return Err(unreadable(
+                "a table of Delta Lake has one location, and its log declares its columns",
+            ));
+        };
+        let mut options = Options::default();
+        for (name, value) in &table.options {
+            options.set(name.strip_prefix("format.").unwrap_or(name), value).map_err(unreadable)?;
+        }
+        let table = DeltaTable::open(folder, &options).await?;
+        Ok(Arc::new(
+            table
+                .ok_or_else(|| unreadable(format!("{folder} has no folder _delta_log that can be listed")))?,
+        ))
     }
 }
 

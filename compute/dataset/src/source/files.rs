@@ -13,15 +13,15 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType, cas
 use datafusion::prelude::SessionContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quorate_reader::{ColumnLayout, FileLayout, Form, Format, InferredType, Layout, Options};
+use quorate_reader::{ColumnLayout, Dates, FileLayout, Form, Format, InferredType, Layout, Options};
 
-use crate::error::Error;
+use crate::error::{Error, unreadable};
 use crate::node::Source;
 use crate::plan::Plan;
+use crate::source::file_scan::ReadExec;
 use crate::source::find::{self, Kind};
 use crate::source::inputs::{FileLayouts, Inputs, blocking};
 use crate::source::prune;
-use crate::source::scan::ReadExec;
 
 /// A source that reads the named columns from files, and converts them to the given types.
 pub struct ColumnFiles {
@@ -95,11 +95,16 @@ pub struct FileTable {
     pub without_columns: Option<String>,
     /// The names of the empty columns that get a numeric type instead of the default, text.
     empty_numbers: Vec<String>,
+    /// Whether dates such as 31.12.2026 are read as text.
+    keeps_dates_as_text: bool,
 }
 
 impl FileTable {
     /// Returns the table of the files that match a pattern.
     pub async fn new(inputs: &Arc<Inputs>, pattern: &str, options: Options) -> Result<Self> {
+        if options.version.is_some() {
+            return Err(unreadable(format!("{pattern} is not a table of Delta Lake, so it has no versions")));
+        }
         let asked = (inputs.clone(), pattern.to_owned(), options.clone());
         let (files, kind) = blocking(move || find::table(&asked.0, &asked.1, &asked.2)).await?;
         let format = if let Kind::Format(format) = kind { format } else { Format::Text };
@@ -118,7 +123,13 @@ impl FileTable {
     }
 
     fn of(layouts: Arc<FileLayouts>) -> Self {
-        FileTable { layouts, lines: None, without_columns: None, empty_numbers: vec![] }
+        FileTable {
+            layouts,
+            lines: None,
+            without_columns: None,
+            empty_numbers: vec![],
+            keeps_dates_as_text: false,
+        }
     }
 
     pub fn layout(&self) -> Arc<Layout> {
@@ -129,7 +140,20 @@ impl FileTable {
                 columns.filter(|column| is_empty(column) && self.empty_numbers.contains(&column.name));
             empty.for_each(|column| column.seen = InferredType::declared(&DataType::Int64));
         }
+        if self.keeps_dates_as_text {
+            for column in Arc::make_mut(&mut layout).columns.iter_mut().filter(|it| it.has_local_dates()) {
+                (column.seen, column.has_numbers_as_text) = (InferredType::Text, true);
+            }
+        }
         layout
+    }
+
+    /// Returns a table in which dates such as 31.12.2026 are text, if there are any and no option asks for
+    /// them.
+    pub fn with_dates_as_text(&self) -> Option<Self> {
+        let layout = self.layout();
+        (layout.notation.dates == Dates::Iso && layout.columns.iter().any(ColumnLayout::has_local_dates))
+            .then(|| FileTable { keeps_dates_as_text: true, ..self.clone() })
     }
 
     /// For `.tsv` files, returns a table that reads the same files as lines, in a single column named `line`.
@@ -187,6 +211,7 @@ impl TableProvider for FileTable {
             warnings.add(format!("{cause}. So the table has lines, not columns"));
         }
         let columns = projection.cloned().unwrap_or_else(|| (0..layout.columns.len()).collect());
+        warnings.add_rounded(columns.iter().map(|at| &layout.columns[*at]));
         let splits = prune::splits(state, layout.clone(), filters).await?;
         Ok(Arc::new(ReadExec::of_splits(layout, columns, splits)?))
     }

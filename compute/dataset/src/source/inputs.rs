@@ -1,10 +1,12 @@
-//! The state that a dataset context keeps about its input files, from one query plan to the next.
+//! The state that a dataset context keeps about its inputs, from one query plan to the next.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use datafusion::error::{DataFusionError, Result};
@@ -47,16 +49,41 @@ impl FileLayouts {
     }
 }
 
-/// The state that a context keeps about its input files. It is stored as an extension of DataFusion's session
+/// A table that gains records, as a topic does, and whose columns are inferred from a sample of them.
+pub trait GrowingTable: Send + Sync {
+    /// Returns what stands for the table among the files whose values did not fit their types.
+    fn path(&self) -> PathBuf;
+
+    /// Forgets where the table ended for the last action.
+    fn begin_action(&self);
+
+    /// Infers the columns from all records that the running action reads. It blocks.
+    fn complete(&self) -> Result<()>;
+}
+
+/// The state that a context keeps about its inputs. It is stored as an extension of DataFusion's session
 /// configuration.
 pub struct Inputs {
     scratch: PathBuf,
     /// For each pipe, the path and the folder of a temporary copy, because a pipe can be read only once.
     pipes: Mutex<BTreeMap<PathBuf, (PathBuf, TempDir)>>,
-    /// The files for which a sample was not enough to infer the column types.
+    /// The files and topics for which a sample was not enough to infer the column types.
     mismatched: Mutex<BTreeSet<PathBuf>>,
     tables: Mutex<Vec<Weak<FileLayouts>>>,
+    topics: Mutex<Vec<Weak<dyn GrowingTable>>>,
+    /// The number of [`SampledRead`]s that have begun in this action and have not succeeded.
+    sampled_reads: AtomicUsize,
     pub warnings: Arc<Warnings>,
+}
+
+/// The reading of a partition whose types were inferred from a sample.
+pub struct SampledRead(Arc<Inputs>);
+
+impl SampledRead {
+    pub fn succeed(self) {
+        let _ =
+            self.0.sampled_reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
+    }
 }
 
 impl Inputs {
@@ -66,6 +93,8 @@ impl Inputs {
             pipes: Mutex::default(),
             mismatched: Mutex::default(),
             tables: Mutex::default(),
+            topics: Mutex::default(),
+            sampled_reads: AtomicUsize::new(0),
             warnings,
         }
     }
@@ -96,6 +125,43 @@ impl Inputs {
         self.mismatched.lock().unwrap_or_else(PoisonError::into_inner).insert(mismatch.path.clone());
     }
 
+    /// Notes that a value of a file or a topic does not fit its inferred type, and returns the error for it.
+    pub fn mismatch(&self, path: &Path, cause: &dyn Display) -> DataFusionError {
+        let mismatch = SchemaMismatch { path: path.to_owned(), cause: cause.to_string() };
+        self.add_mismatch(&mismatch);
+        DataFusionError::External(mismatch.into())
+    }
+
+    pub fn begin_sampled_read(self: &Arc<Self>) -> SampledRead {
+        self.sampled_reads.fetch_add(1, Ordering::Relaxed);
+        SampledRead(self.clone())
+    }
+
+    /// Returns true if the running action may yet meet a value that does not fit its inferred type.
+    pub fn may_mismatch(&self) -> bool {
+        self.sampled_reads.load(Ordering::Relaxed) > 0
+    }
+
+    /// Prepares for another action, which sees the records that topics have gained.
+    pub fn begin_action(&self) {
+        self.sampled_reads.store(0, Ordering::Relaxed);
+        for topic in self.topics() {
+            topic.begin_action();
+            self.mismatched.lock().unwrap_or_else(PoisonError::into_inner).remove(&topic.path());
+        }
+    }
+
+    /// Registers a topic, so that `refresh` can infer its columns again.
+    pub fn add_topic(&self, topic: Weak<dyn GrowingTable>) {
+        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        topics.retain(|topic| topic.strong_count() > 0);
+        topics.push(topic);
+    }
+
+    fn topics(&self) -> Vec<Arc<dyn GrowingTable>> {
+        self.topics.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
+    }
+
     /// Infers the layout of a table's files, and registers the table so that `refresh` can infer it again.
     pub async fn table(&self, files: Files, format: Format, options: Options) -> Result<Arc<FileLayouts>> {
         let layout = self.infer(&files, format, &options).await?;
@@ -119,12 +185,25 @@ impl Inputs {
         self.tables().iter().flat_map(names).collect()
     }
 
-    /// For each table in which a value did not fit its inferred type, infers the
-    /// layout again from all values.
+    /// For each table in which a value did not fit its inferred type, infers the types again from all values.
     pub async fn refresh(&self) -> Result<()> {
+        self.complete_if(|paths| self.has_mismatch(paths)).await
+    }
+
+    /// Infers the types of all tables from all their values.
+    pub async fn complete(&self) -> Result<()> {
+        self.complete_if(|_| true).await
+    }
+
+    async fn complete_if(&self, is_due: impl Fn(&[PathBuf]) -> bool) -> Result<()> {
         for table in self.tables() {
-            if self.has_mismatch(&table.files.paths) {
+            if is_due(&table.files.paths) {
                 table.complete().await?;
+            }
+        }
+        for topic in self.topics() {
+            if is_due(&[topic.path()]) {
+                blocking(move || topic.complete()).await?;
             }
         }
         Ok(())

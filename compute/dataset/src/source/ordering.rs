@@ -13,8 +13,7 @@ use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, LogicalPlan, Operator
 use datafusion::optimizer::AnalyzerRule;
 use quorate_reader::ColumnLayout;
 
-use crate::source::explain::{remedy, why_text};
-use crate::source::files::FileTable;
+use crate::source::explain::{inferred_columns, remedy, why_type};
 use crate::warnings::Warnings;
 
 /// The SQL functions whose result depends on the sort order of their arguments.
@@ -32,7 +31,8 @@ impl AnalyzerRule for OrderedText {
         plan.apply_with_subqueries(|node| {
             let warn = |ordered: &Expr| {
                 for column in sources(node, ordered).iter().filter(|column| column.has_numbers_as_text) {
-                    let (cause, remedy) = (why_text(column), remedy(column));
+                    let cause = why_type(column);
+                    let remedy = remedy(column);
                     self.0.add(format!("{cause}, so it is ordered and compared as text. {remedy}"));
                 }
             };
@@ -83,7 +83,7 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
 
 /// Traces an expression of a plan node back to the input files. Returns the columns of those files that the
 /// expression passes through unchanged.
-fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
+pub fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
         // Look through casts to text and to integers. DataFusion inserts the latter when text is compared
@@ -115,10 +115,8 @@ fn of_output(node: &LogicalPlan, at: usize) -> Vec<ColumnLayout> {
     match node {
         LogicalPlan::TableScan(scan) => {
             let Ok(table) = source_as_provider(&scan.source) else { return vec![] };
-            let columns = table.downcast_ref::<FileTable>().map(|table| table.layout().columns.clone());
-            columns
+            inferred_columns(&*table)
                 .into_iter()
-                .flatten()
                 .filter(|column| column.name == *node.schema().field(at).name())
                 .collect()
         }

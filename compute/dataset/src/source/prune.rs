@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, BooleanArray};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
 use datafusion::common::pruning::PruningStatistics;
 use datafusion::common::{Column, DFSchema, ScalarValue};
@@ -28,7 +29,8 @@ pub fn is_possible(layout: &Layout) -> bool {
 
 /// Returns, for each partition, the splits (parts of files) that it has to read.
 pub async fn splits(state: &dyn Session, layout: Arc<Layout>, filters: &[Expr]) -> Result<Vec<Vec<Split>>> {
-    let (predicate, partitions) = (predicate(state, &layout, filters), state.config().target_partitions());
+    let predicate = predicate(state, layout.schema(), filters);
+    let partitions = state.config().target_partitions();
     blocking(move || {
         let Some(predicate) = predicate else { return Ok(splits_of(&layout, partitions, |_, _| true)?) };
         let columns: Vec<usize> =
@@ -46,19 +48,19 @@ pub async fn splits(state: &dyn Session, layout: Arc<Layout>, filters: &[Expr]) 
     .await
 }
 
-fn predicate(state: &dyn Session, layout: &Layout, filters: &[Expr]) -> Option<PruningPredicate> {
+/// Returns a predicate that judges parts of a table by their bounds, unless the filters can rule out none.
+pub fn predicate(state: &dyn Session, schema: SchemaRef, filters: &[Expr]) -> Option<PruningPredicate> {
     let filter = unnormalize_col(conjunction(filters.iter().cloned())?);
-    let filter = state.create_physical_expr(filter, &DFSchema::try_from(layout.schema()).ok()?).ok()?;
-    let predicate =
-        PruningPredicateBuilder::new().with_file_schema(layout.schema()).try_build(filter).ok()?;
+    let filter = state.create_physical_expr(filter, &DFSchema::try_from(schema.clone()).ok()?).ok()?;
+    let predicate = PruningPredicateBuilder::new().with_file_schema(schema).try_build(filter).ok()?;
     (!predicate.always_true()).then_some(predicate)
 }
 
-/// The known bounds of each column's values in each part of one file. The parts of a Parquet file are its row
-/// groups; any other file is one part.
-struct Known<'a> {
-    columns: Vec<(&'a str, Option<Bounds>)>,
-    parts: usize,
+/// The known bounds of each column's values in some parts of a table, such as the row groups of a Parquet
+/// file.
+pub struct Known<'a> {
+    pub columns: Vec<(&'a str, Option<Bounds>)>,
+    pub parts: usize,
 }
 
 impl Known<'_> {

@@ -1,6 +1,6 @@
-//! Plans queries leniently. A query that cannot be planned is tried again in three ways: with its column
+//! Plans queries leniently. A query that cannot be planned is tried again in four ways: with its column
 //! names changed to the letter case that they have in the files; with `.tsv` files read as plain lines of
-//! text; and with columns that have no values treated as numeric.
+//! text; with columns that have no values treated as numeric; and with dates such as 31.12.2026 read as text.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -15,51 +15,94 @@ use datafusion::dataframe::DataFrame;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::optimizer::AnalyzerRule;
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::{CopyToSource, Statement};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, visit_expressions_mut};
+use quorate_reader::ColumnLayout;
 
-use crate::source::copy;
-use crate::source::explain::{explain, is_unknown_name, mentions};
+use crate::source::explain::{explain, inferred_columns, is_unknown_name, mentions, refusing_function};
 use crate::source::files::{FileTable, is_empty};
 use crate::source::inputs::Inputs;
-use crate::source::literals::keep_long_integer;
+use crate::source::literals::keep_digits;
+use crate::source::{copy, dates, statement};
 
 /// Plans a query.
 pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
     let state = session.state();
-    let mut statement = state.sql_to_statement(query, &state.config().options().sql_parser.dialect)?;
-    for_each_expression(&mut statement, &mut keep_long_integer);
+    let mut statement = statement::parse(&state, query)?;
+    for_each_expression(&mut statement, &mut keep_digits);
     let allowed = copy::take_options(&mut statement)?;
-    let plan = match state.statement_to_plan(statement.clone()).await {
-        Ok(plan) => plan,
-        Err(error) => Failed::new(session, statement).await?.plan_again(error).await?,
-    };
+    let plan = Planner::new(session, state, statement).await?.plan().await?;
     session.execute_logical_plan(copy::guarded(plan, allowed).await?).await
 }
 
-/// A SQL statement that DataFusion failed to plan, with what `plan_again` needs to adjust it and retry.
-struct Failed {
+/// Plans a statement, and checks the arguments of its functions. DataFusion would check those outside the
+/// select list only later, when the statement can no longer be explained or planned again.
+async fn typed_plan(state: &SessionState, statement: Statement) -> Result<LogicalPlan> {
+    let plan = statement::for_client(state, state.statement_to_plan(statement).await?)?;
+    match coerced(state, &plan) {
+        Err(error) if refusing_function(&error).is_some() => Err(error),
+        _ => Ok(plan),
+    }
+}
+
+fn coerced(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
+    TypeCoercion::new().analyze(plan.clone(), state.config_options())
+}
+
+/// A SQL statement, with what is needed to adjust it and plan it again.
+struct Planner {
     state: SessionState,
     statement: Statement,
     tables: Vec<(TableReference, Arc<dyn TableProvider>)>,
 }
 
-impl Failed {
-    async fn new(session: &SessionContext, statement: Statement) -> Result<Self> {
-        let (state, mut tables) = (session.state(), vec![]);
+impl Planner {
+    async fn new(session: &SessionContext, state: SessionState, statement: Statement) -> Result<Self> {
+        let mut tables = vec![];
         for name in state.resolve_table_references(&statement)? {
             if let Ok(table) = session.table_provider(name.clone()).await {
                 tables.push((name, table));
             }
         }
-        Ok(Failed { state, statement, tables })
+        Ok(Planner { state, statement, tables })
     }
 
-    async fn plan_again(mut self, mut error: DataFusionError) -> Result<LogicalPlan> {
-        let files: Vec<FileTable> =
-            self.tables.iter().filter_map(|(_, table)| table.downcast_ref().cloned()).collect();
-        let names = Inputs::of(&self.state.task_ctx()).names();
+    fn files(&self) -> Vec<FileTable> {
+        self.tables.iter().filter_map(|(_, table)| table.downcast_ref().cloned()).collect()
+    }
+
+    async fn plan(mut self) -> Result<LogicalPlan> {
+        let files = self.files();
+        for table in &files {
+            // A date beyond the sample may tell day and month apart, and so turn the text into dates.
+            let is_open = |it: &ColumnLayout| it.has_ambiguous_dates() && mentions(&self.statement, &it.name);
+            if table.layout().columns.iter().any(is_open) {
+                table.layouts.complete().await?;
+            }
+        }
+        let plan = match typed_plan(&self.state, self.statement.clone()).await {
+            Ok(plan) => Ok(plan),
+            Err(error) => self.plan_again(error).await,
+        };
+        let wants_text = |plan| coerced(&self.state, plan).is_ok_and(|plan| dates::are_used_as_text(&plan));
+        if files.iter().any(|table| table.with_dates_as_text().is_some())
+            && plan.as_ref().ok().is_none_or(wants_text)
+            && let Ok(plan) = self.plan_with(FileTable::with_dates_as_text).await
+        {
+            return Ok(plan);
+        }
+        plan
+    }
+
+    async fn plan_again(&mut self, mut error: DataFusionError) -> Result<LogicalPlan> {
+        let files = self.files();
+        let mut names = Inputs::of(&self.state.task_ctx()).names();
+        for (_, table) in &self.tables {
+            names.extend(table.schema().fields().iter().map(|field| field.name().clone()));
+        }
         // SQL lowercases an unquoted `Name`, which then does not match the column `Name` of a file.
         if is_unknown_name(&error) && as_in_files(&mut self.statement, &names) {
             match self.plan_with(|_| None).await {
@@ -78,7 +121,8 @@ impl Failed {
         {
             return Ok(plan);
         }
-        Err(explain(&self.statement, &files, error))
+        let columns = self.tables.iter().flat_map(|(_, table)| inferred_columns(&**table)).collect();
+        Err(explain(&self.statement, &files, columns, error))
     }
 
     /// Plans the statement with empty columns treated as numeric. By default a column without any value has
@@ -143,7 +187,7 @@ impl Failed {
         }
         let state =
             SessionStateBuilder::new_from_existing(self.state.clone()).with_catalog_list(Arc::new(catalogs));
-        state.build().statement_to_plan(self.statement.clone()).await
+        typed_plan(&state.build(), self.statement.clone()).await
     }
 }
 

@@ -1,9 +1,11 @@
-//! [`ReadExec`]: reading files as a node of DataFusion's plan.
+//! [`ScanExec`]: reading a table as a node of DataFusion's plan.
 
 use std::fmt;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Statistics};
@@ -18,89 +20,104 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, ReplaceChildrenOptions,
 };
 use futures::TryStreamExt;
-use quorate_reader::{Layout, Reader, Split, splits};
+use quorate_reader::Split;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
+use tokio::sync::mpsc::Sender;
 
 use crate::encode::{Batches, records};
-use crate::error::{SchemaMismatch, unreadable};
 use crate::plan::Plan;
 use crate::row::Row;
-use crate::source::inputs::Inputs;
+use crate::source::inputs::{Inputs, SampledRead};
 use crate::stage::Threads;
 
-/// A [`Split`] (a part of a file) as the tuple `(file, from, to)`, so that it can be stored in a record
-/// batch.
+/// A [`Split`] as the tuple `(file, from, to)`, so that it can be stored in a record batch.
 type SplitRow = (u64, u64, Option<u64>);
 
-/// Reads splits of files. Its input plan yields one record for each split to read. Because the splits are
+/// Describes how some columns of a table are read, so that any process can read any split of it.
+pub trait Scan: fmt::Debug + fmt::Display + DeserializeOwned + Serialize + Send + Sync + 'static {
+    /// The name of the plan's node.
+    const NAME: &str;
+
+    fn schema(&self) -> Result<SchemaRef>;
+
+    /// Estimates the bytes that are read, so that joins hold the smaller table in memory.
+    fn bytes(&self) -> usize;
+
+    /// Returns true if the types were inferred from a sample, so that a value may not fit them.
+    fn is_sampled(&self) -> bool;
+
+    /// Reads splits in order. It blocks.
+    fn read(&self, splits: Vec<Split>, task: &ScanTask) -> Result<()>;
+}
+
+/// The reading of one partition.
+pub struct ScanTask {
+    pub inputs: Arc<Inputs>,
+    pub batch_rows: usize,
+    out: Sender<Result<RecordBatch>>,
+}
+
+impl ScanTask {
+    /// Passes rows on. Breaks if no more are wanted.
+    pub fn send(&self, rows: RecordBatch) -> ControlFlow<()> {
+        self.out.blocking_send(Ok(rows)).map_or(ControlFlow::Break(()), ControlFlow::Continue)
+    }
+
+    pub fn is_cancelled(&self) -> bool {
+        self.out.is_closed()
+    }
+}
+
+/// Reads splits of a table. Its input plan yields one record for each split to read. Because the splits are
 /// data, both DataFusion and Ballista can divide a table among tasks.
 #[derive(Debug)]
-pub struct ReadExec {
-    layout: Arc<Layout>,
-    /// The columns that are read.
-    projection: Vec<usize>,
+pub struct ScanExec<S> {
+    scan: Arc<S>,
     splits: Plan,
     properties: Arc<PlanProperties>,
 }
 
-impl ReadExec {
-    pub fn new(layout: Arc<Layout>, projection: Vec<usize>, partitions: usize) -> Result<Self> {
-        let partitions = splits(&layout, partitions)?;
-        Self::of_splits(layout, projection, partitions)
-    }
-
-    /// Creates the plan node from the splits (parts of files) of each partition.
-    pub fn of_splits(
-        layout: Arc<Layout>,
-        projection: Vec<usize>,
-        partitions: Vec<Vec<Split>>,
-    ) -> Result<Self> {
+impl<S: Scan> ScanExec<S> {
+    /// Creates the plan node from the splits of each partition.
+    pub(crate) fn of_partitions(scan: S, partitions: Vec<Vec<Split>>) -> Result<Self> {
         let row = |split: Split| (split.file as u64, split.from, split.to);
         let partitions =
             partitions.into_iter().map(|splits| Batches::new(splits.into_iter().map(row)).collect());
         let partitions = partitions.collect::<Result<Vec<Vec<RecordBatch>>>>()?;
         let source = MemorySourceConfig::try_new(&partitions, SplitRow::schema(), None)?;
-        Self::over(layout, projection, DataSourceExec::from_data_source(source))
+        Self::of_input(Arc::new(scan), vec![DataSourceExec::from_data_source(source)])
     }
 
-    /// Creates the plan node. Its input is a plan that yields the splits (parts of files) to read.
-    pub fn over(layout: Arc<Layout>, projection: Vec<usize>, splits: Plan) -> Result<Self> {
-        let schema = Arc::new(layout.schema().project(&projection)?);
+    /// Creates the plan node. Its only input is a plan that yields the splits to read.
+    pub(crate) fn of_input(scan: Arc<S>, mut inputs: Vec<Plan>) -> Result<Self> {
+        let splits = inputs.pop().ok_or_else(|| DataFusionError::Internal("a scan without splits".into()))?;
         let properties = PlanProperties::new(
-            EquivalenceProperties::new(schema),
+            EquivalenceProperties::new(scan.schema()?),
             Partitioning::UnknownPartitioning(splits.properties().output_partitioning().partition_count()),
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Ok(ReadExec { layout, projection, splits, properties: Arc::new(properties) })
+        Ok(ScanExec { scan, splits, properties: Arc::new(properties) })
     }
 
-    pub fn layout(&self) -> &Arc<Layout> {
-        &self.layout
-    }
-
-    pub fn projection(&self) -> &[usize] {
-        &self.projection
-    }
-
-    fn with_splits(&self, mut children: Vec<Plan>) -> Result<Plan> {
-        let missing = || DataFusionError::Internal("a reader without splits".into());
-        let splits = children.pop().ok_or_else(missing)?;
-        Ok(Arc::new(Self::over(self.layout.clone(), self.projection.clone(), splits)?))
+    pub(crate) fn scan(&self) -> &S {
+        &self.scan
     }
 }
 
-impl DisplayAs for ReadExec {
+impl<S: Scan> DisplayAs for ScanExec<S> {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
-        let names: Vec<&str> =
-            self.projection.iter().map(|at| self.layout.columns[*at].name.as_str()).collect();
-        write!(f, "ReadExec: {} of {} files", names.join(", "), self.layout.files.len())
+        let schema = self.schema();
+        let names: Vec<&str> = schema.fields().iter().map(|field| field.name().as_str()).collect();
+        write!(f, "{}: {} of {}", S::NAME, names.join(", "), self.scan)
     }
 }
 
-impl ExecutionPlan for ReadExec {
+impl<S: Scan> ExecutionPlan for ScanExec<S> {
     fn name(&self) -> &str {
-        "ReadExec"
+        S::NAME
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
@@ -123,49 +140,36 @@ impl ExecutionPlan for ReadExec {
     }
 
     fn replace_children(self: Arc<Self>, children: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
-        self.with_splits(children)
+        Ok(Arc::new(Self::of_input(self.scan.clone(), children)?))
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
-        self.with_splits(children)
+        Ok(Arc::new(Self::of_input(self.scan.clone(), children)?))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let mut builder = RecordBatchReceiverStream::builder(self.schema(), 2);
-        let (layout, projection, out) = (self.layout.clone(), self.projection.clone(), builder.tx());
-        let batch_rows = context.session_config().batch_size();
-        let thread = context.session_config().get_extension::<Threads>().and_then(|threads| threads.begin());
-        let inputs = Inputs::of(&context);
+        let config = context.session_config();
+        let scan = self.scan.clone();
+        let task =
+            ScanTask { inputs: Inputs::of(&context), batch_rows: config.batch_size(), out: builder.tx() };
+        let thread = config.get_extension::<Threads>().and_then(|threads| threads.begin());
         let splits = self.splits.execute(partition, context)?;
         let runtime = Handle::current();
+        let sampled = scan.is_sampled().then(|| task.inputs.begin_sampled_read());
         builder.spawn_blocking(move || {
             let splits = runtime.block_on(splits.try_collect::<Vec<_>>())?;
             let split = |(file, from, to)| Split { file: file as usize, from, to };
-            let splits = records::<SplitRow>(splits)?.into_iter().map(split).collect();
-            for batch in Reader::new(layout.clone(), splits, &projection, batch_rows) {
-                let batch = batch.map_err(|error| {
-                    if layout.is_complete {
-                        return unreadable(error);
-                    }
-                    let mismatch = SchemaMismatch { path: error.path.clone(), cause: error.to_string() };
-                    inputs.add_mismatch(&mismatch);
-                    DataFusionError::External(mismatch.into())
-                })?;
-                if out.blocking_send(Ok(batch)).is_err() {
-                    break;
-                }
-            }
+            scan.read(records::<SplitRow>(splits)?.into_iter().map(split).collect(), &task)?;
+            sampled.into_iter().for_each(SampledRead::succeed);
             drop(thread);
             Ok(())
         });
         Ok(builder.build())
     }
 
-    /// Estimates the table's size, so that joins hold the smaller table in memory.
     fn partition_statistics(&self, _: Option<usize>) -> Result<Arc<Statistics>> {
-        let bytes: u64 = self.layout.files.iter().map(|file| file.bytes).sum();
-        let bytes = bytes as usize * self.projection.len() / self.layout.columns.len().max(1);
         let unknown = Statistics::new_unknown(&self.schema());
-        Ok(Arc::new(Statistics { total_byte_size: Precision::Inexact(bytes), ..unknown }))
+        Ok(Arc::new(Statistics { total_byte_size: Precision::Inexact(self.scan.bytes()), ..unknown }))
     }
 }

@@ -1,5 +1,5 @@
-//! Detects and refuses the folders of Delta Lake, Iceberg and Hudi tables. Their files still contain replaced
-//! and deleted rows, and only the table's log says which files are valid.
+//! Refuses to read the folders of Delta Lake, Iceberg and Hudi tables as plain files. These still contain
+//! replaced and deleted rows, and only the table's log says which files are valid.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,9 +16,9 @@ pub fn check(found: &Matches) -> Result<(), String> {
     let mut tops: BTreeSet<&Path> = folders.into_iter().flat_map(possible_tops).collect();
     tops.insert(&found.root);
     let refusal = |folder: &&Path| match format_of(folder) {
-        Some(format) => Err(format!(
-            "{} is a table of {format}, whose log is not read here, so its files would include replaced and deleted rows. Export it \
-             as Parquet, or read all files anyway with the option table-log=ignore",
+        Some((format, remedy)) => Err(format!(
+            "{} is a table of {format}, so its files would include replaced and deleted rows. {remedy}, or read all \
+             files anyway with the option table-log=ignore",
             if folder.as_os_str().is_empty() { Path::new(".") } else { folder }.display()
         )),
         None => Ok(()),
@@ -36,17 +36,18 @@ fn possible_tops(folder: &Path) -> impl Iterator<Item = &Path> {
     top.into_iter().chain(top.filter(|top| top.ends_with("data")).and_then(Path::parent))
 }
 
-/// Returns the table format of a folder, if it has one. A folder that cannot be listed counts as an ordinary
-/// folder.
-fn format_of(folder: &Path) -> Option<&'static str> {
+/// Returns the table format of a folder, if it has one, and how to read it. A folder that cannot be listed
+/// counts as an ordinary folder.
+fn format_of(folder: &Path) -> Option<(&'static str, &'static str)> {
+    const EXPORT: &str = "Its log is not read here: export it as Parquet";
     let is_iceberg = || {
         names_in(&folder.join("metadata"))
             .is_ok_and(|names| names.iter().any(|name| name.contains(".metadata.json")))
     };
     names_in(folder).ok()?.iter().find_map(|name| match name.as_str() {
-        "_delta_log" => Some("Delta Lake"),
-        ".hoodie" => Some("Apache Hudi"),
-        "metadata" if is_iceberg() => Some("Apache Iceberg"),
+        "_delta_log" => Some(("Delta Lake", "Name that folder itself as a table for SQL")),
+        ".hoodie" => Some(("Apache Hudi", EXPORT)),
+        "metadata" if is_iceberg() => Some(("Apache Iceberg", EXPORT)),
         _ => None,
     })
 }

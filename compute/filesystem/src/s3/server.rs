@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use http::{Method, Request, StatusCode};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredential};
 use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequestBody, SpawnedReqwestConnector};
-use object_store::{BackoffConfig, ClientOptions, RetryConfig, StaticCredentialProvider};
+use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig, StaticCredentialProvider};
 use url::Url;
 
 use crate::s3::request::runtime;
@@ -37,6 +37,8 @@ struct Settings {
     endpoint: String,
     region: String,
     credential: AwsCredential,
+    /// A file with certificates to trust in addition to the system's.
+    authorities: Option<String>,
 }
 
 impl Settings {
@@ -73,7 +75,13 @@ impl Settings {
                 "the endpoint {endpoint} is not a URL: set AWS_ENDPOINT_URL to http(s)://HOST:PORT"
             ))
         })?;
-        Ok(Settings { endpoint: url.as_str().trim_end_matches('/').to_owned(), region, credential })
+        let authorities = first(&["AWS_CA_BUNDLE"])?.filter(|_| url.scheme() == "https");
+        Ok(Settings {
+            endpoint: url.as_str().trim_end_matches('/').to_owned(),
+            region,
+            credential,
+            authorities,
+        })
     }
 }
 
@@ -103,13 +111,15 @@ impl Server {
     fn new(settings: Settings) -> io::Result<Self> {
         let is_plain = settings.endpoint.starts_with("http://");
         let options = ClientOptions::new().with_allow_http(is_plain).with_timeout(REQUEST_TIMEOUT);
+        let authorities = settings.authorities.as_deref().map_or(Ok(vec![]), read_certificates)?;
+        let options = authorities.into_iter().fold(options, ClientOptions::with_root_certificate);
         let client = SpawnedReqwestConnector::new(runtime()?.clone()).connect(&options)?;
         Ok(Server { settings, client, has_answered: AtomicBool::new(false) })
     }
 
     /// Returns a client of a bucket, without sending a request.
     pub fn bucket(&self, name: &str) -> io::Result<AmazonS3> {
-        let Settings { endpoint, region, credential: AwsCredential { key_id, secret_key, token } } =
+        let Settings { endpoint, region, credential: AwsCredential { key_id, secret_key, token }, .. } =
             &self.settings;
         let credential =
             AwsCredential { key_id: key_id.clone(), secret_key: secret_key.clone(), token: token.clone() };
@@ -134,7 +144,7 @@ impl Server {
         target: &str,
         headers: &[(&str, &str)],
     ) -> io::Result<(StatusCode, String)> {
-        let Settings { endpoint, region, credential } = &self.settings;
+        let Settings { endpoint, region, credential, .. } = &self.settings;
         let begun = Instant::now();
         loop {
             let request = Request::builder().method(method.clone()).uri(format!("{endpoint}{target}"));
@@ -214,6 +224,11 @@ impl Server {
         }
         io::Error::other(format!("cannot reach {}: {cause}", self.settings.endpoint))
     }
+}
+
+fn read_certificates(path: &str) -> io::Result<Vec<Certificate>> {
+    let read = std::fs::read(path).and_then(|text| Ok(Certificate::from_pem_bundle(&text)?));
+    read.map_err(|error| io::Error::other(format!("AWS_CA_BUNDLE names {path}: {error}")))
 }
 
 fn is_transient(status: StatusCode) -> bool {

@@ -1,0 +1,131 @@
+"""Tables that `deltalake` writes give the rows that it reads."""
+
+import datetime
+import decimal
+import json
+import re
+import shutil
+import struct
+import zlib
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+from deltalake import DeltaTable, write_deltalake
+
+from .fixtures import Case
+
+TABLE = "--table=t=d"
+
+
+def people(ids, **more):
+    return pa.table({"id": list(ids), "Town": [["York", "St Ives/é", None][id % 3] for id in ids], **more})
+
+
+def z85(data):
+    letters = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
+    words = struct.unpack(f">{len(data) // 4}I", data)
+    return "".join(letters[word // 85**power % 85] for word in words for power in range(4, -1, -1))
+
+
+def deletion_vector(rows):
+    """A 64-bit Roaring bitmap with one array container, after the magic number of Delta's protocol."""
+    return struct.pack(f"<IQIIIHHI{len(rows)}H", 1681511377, 1, 0, 12346, 1, 0, len(rows) - 1, 16, *rows)
+
+
+class Delta(Case):
+    def setUp(self):
+        super().setUp()
+        self.path = self.folder / "d"
+
+    def assert_as_writer(self, version=None):
+        flags = [] if version is None else [f"--read=version={version}"]
+        done = self.compute("sql", "SELECT * FROM t ORDER BY id", TABLE, "--output=out.parquet", *flags)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        expected = DeltaTable(self.path, version=version).to_pyarrow_table(engine="datafusion").to_pylist()
+        rows = pq.read_table(self.folder / "out.parquet").to_pylist()
+        (self.folder / "out.parquet").unlink()
+        self.assertEqual(rows, sorted(expected, key=lambda row: row["id"]))
+
+    def commit(self, *actions):
+        version = DeltaTable(self.path).version() + 1
+        (self.path / f"_delta_log/{version:020}.json").write_text("\n".join(map(json.dumps, actions)))
+
+    def first_file(self):
+        lines = (self.path / f"_delta_log/{0:020}.json").read_text().splitlines()
+        return next(action["add"] for action in map(json.loads, lines) if "add" in action)
+
+    def test_every_version_has_its_writers_rows(self):
+        write_deltalake(self.path, people(range(30)), partition_by=["Town"])
+        DeltaTable(self.path).delete("id % 4 = 0")
+        write_deltalake(self.path, people([40, 41], score=[1.5, None]), mode="append", schema_mode="merge")
+        DeltaTable(self.path).update({"score": "id * 2.0"}, predicate="id < 10")
+        DeltaTable(self.path).create_checkpoint()
+        DeltaTable(self.path).optimize.compact()
+        write_deltalake(self.path, pa.table({"id": ["x"], "Town": ["Ely"]}), mode="overwrite", schema_mode="overwrite")
+        for version in range(DeltaTable(self.path).version() + 1):
+            with self.subTest(version):
+                self.assert_as_writer(version)
+        # No file has a partition column, and the older files lack the new column.
+        self.assertEqual(self.value("SELECT count(town) FROM t", TABLE, "--read=version=2"), 15)
+        self.assertEqual(self.value("SELECT count(*) - count(score) FROM t", TABLE, "--read=version=2"), 23)
+        DeltaTable(self.path).delete()
+        self.assert_as_writer()
+        self.assert_refused("at version 99", "SELECT * FROM t", TABLE, "--read=version=99")
+        create = "CREATE EXTERNAL TABLE u STORED AS DELTA LOCATION 'd' OPTIONS ('version' '1'); "
+        self.assertEqual(self.value(create + "SELECT count(town) FROM u"), 14)
+        self.assertIn("d: Delta Lake", self.compute("schema", "d").stdout)
+
+    def test_types(self):
+        moment = datetime.datetime(2026, 3, 14, 1, 2, 3, 456789, tzinfo=datetime.UTC)
+        write_deltalake(self.path, pa.table({
+            "id": [1, 2], "price": [decimal.Decimal("1.10"), None], "day": [moment.date(), None],
+            "at": [moment, None], "local": [moment.replace(tzinfo=None), None], "bytes": [b"\xff", None],
+            "list": [[1, None], []], "struct": [{"a": {"b": "x"}}, None],
+            "map": pa.array([[("k", 1)], None], pa.map_(pa.string(), pa.int64())),
+        }), partition_by=["day"])
+        self.assert_as_writer()
+        self.assertEqual(self.value("SELECT count(*) FROM t WHERE \"at\" > '2026-03-14T01:02:03.4567Z'", TABLE), 1)
+
+    def test_conditions_skip_files(self):
+        for first in 0, 30:
+            write_deltalake(self.path, people(range(first, first + 30)), partition_by=["Town"], mode="append")
+        for condition, files, rows in [
+            ("id >= 30", 3, 30), ("town = 'St Ives/é'", 2, 20), ("town = 'York' AND id IN (3, 6)", 1, 2),
+            ("id < 0 OR town IS NULL", 6, 20), ("id > 60", 0, 0),
+        ]:
+            with self.subTest(condition):
+                query = f"SELECT count(*) FROM t WHERE {condition}"
+                self.assertEqual(int(re.search(r"of (\d+) files", str(self.rows(f"EXPLAIN {query}", TABLE)))[1]), files)
+                self.assertEqual(self.value(query, TABLE), rows)
+
+    def test_deletion_vectors_remove_rows(self):
+        """`deltalake` rewrites files to delete rows, so the vector is written here, as Spark would."""
+        write_deltalake(self.path, people(range(5000)), configuration={"delta.enableDeletionVectors": "true"})
+        file, deleted = self.first_file(), [0, 1500, 3000]
+        vector = deletion_vector(deleted)
+        stored = b"\x01" + struct.pack(">I", len(vector)) + vector + struct.pack(">I", zlib.crc32(vector))
+        (self.path / "deletion_vector_00000000-0000-0000-0000-000000000000.bin").write_bytes(stored)
+        descriptor = {
+            "storageType": "u", "pathOrInlineDv": z85(bytes(16)), "offset": 1, "sizeInBytes": len(vector), "cardinality": 3,
+        }
+        self.commit({"remove": {"path": file["path"], "dataChange": True}}, {"add": file | {"deletionVector": descriptor}})
+        self.assertEqual(
+            self.rows("SELECT count(*) AS n, sum(id) AS s FROM t", TABLE), [{"n": 4997, "s": sum(range(5000)) - 4500}]
+        )
+        self.assertEqual(self.value("SELECT count(*) FROM t", TABLE), 4997)
+
+    def test_an_unknown_feature_is_refused_by_name(self):
+        write_deltalake(self.path, people([1]))
+        features = {"readerFeatures": ["futureFeature"], "writerFeatures": ["futureFeature"]}
+        self.commit({"protocol": {"minReaderVersion": 3, "minWriterVersion": 7, **features}})
+        self.assert_refused("futureFeature", "SELECT * FROM t", TABLE)
+        self.assertEqual(self.value("SELECT count(*) FROM t", TABLE, "--read=version=0"), 1)
+
+    def test_files_that_are_elsewhere_or_gone_are_errors(self):
+        write_deltalake(self.path, people([1]))
+        file = self.first_file()
+        self.commit({"add": file | {"path": f"s3://other{self.path}/{file['path']}"}})
+        self.assert_refused("another bucket", "SELECT * FROM t", TABLE)
+        shutil.move(self.path / file["path"], self.folder / "moved.parquet")
+        self.assert_refused(file["path"], "SELECT * FROM t", TABLE, "--read=version=0")
+        self.assert_refused("has no versions", "SELECT * FROM t", "--table=t=moved.parquet", "--read=version=0")

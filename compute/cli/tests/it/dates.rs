@@ -1,0 +1,87 @@
+//! Dates that are not written as 2026-12-31 compare as dates, or the query gets a warning.
+
+use crate::shell::Shell;
+
+const LATEST: &str = "SELECT max(day) AS day FROM t";
+
+fn with_days(days: &str) -> Shell {
+    let rows: String = days.split('|').map(|day| format!("x,\"{day}\"\n")).collect();
+    Shell::new(&[("a.csv", &format!("name,day\n{rows}"))])
+}
+
+#[test]
+fn dates_that_can_be_read_in_one_way_are_dates() {
+    for days in [
+        "14 Mar 2026|23 Nov 2026|30 Jan 2026",
+        "14-MAR-2026|23-NOV-2026|30-JAN-2026",
+        "March 14, 2026|November 23, 2026|Sept 3, 2026",
+        "01/03/2026|23/11/2026|30/01/2026",
+        "1.3.2026|23.11.2026|30.1.2026",
+        "3/1/2026|11/23/2026|9/30/2026",
+        "2026/3/14|2026/11/23",
+        "2026-03-14|23/11/2026|30 Jan 2026",
+    ] {
+        assert_eq!(with_days(days).answer("a.csv", LATEST), "day\n2026-11-23\n", "{days}");
+    }
+}
+
+#[test]
+fn other_dates_are_ordered_with_a_warning() {
+    for (days, remedy) in [
+        ("1/3/2026|2/1/2026", "dates=day-first"),
+        ("23/11/2026|11/24/2026", "dates=day-first"),
+        ("14-Mar-26|30-Jan-26", "to_date"),
+        ("Mar 2026|Nov 2026", "to_date"),
+        ("14. März 2026|30. Dezember 2025", "to_date"),
+        ("Sat, 14 Mar 2026 10:00:00 GMT|Mon, 23 Nov 2026 10:00:00 GMT", "to_date"),
+        ("11/23/2026 2:30 PM|3/14/2026 9:00 AM", "to_date"),
+    ] {
+        with_days(days).warned("a.csv", LATEST, remedy);
+    }
+    let shell = with_days("14-Mar-26|30-Jan-26");
+    assert_eq!(
+        shell.answer("a.csv", "SELECT max(to_date(day, '%d-%b-%y')) AS day FROM t"),
+        "day\n2026-03-14\n"
+    );
+    shell.write("a.json", "{\"day\":\"14 Mar 2026\"}\n{\"day\":\"30 Jan 2026\"}\n");
+    shell.warned("a.json", LATEST, "compared as text");
+}
+
+#[test]
+fn names_and_versions_are_no_dates() {
+    for (values, last) in [
+        ("May|April|June", "May"),
+        ("14 Mar Street|3 May Road", "3 May Road"),
+        ("v1 2026|v2 2026", "v2 2026"),
+    ] {
+        assert_eq!(with_days(values).answer("a.csv", LATEST), format!("day\n{last}\n"));
+    }
+}
+
+#[test]
+fn a_late_date_decides_on_the_order_of_all() {
+    let shell = with_days(&("01/12/2026|".repeat(80_000) + "23/11/2026"));
+    assert_eq!(shell.answer("a.csv", LATEST), "day\n2026-12-01\n");
+    assert_eq!(shell.answer("a.csv type.day=text", LATEST), "day\n23/11/2026\n");
+    shell.warned("a.csv dates=month-first", LATEST, "day is text because of \"23/11/2026\"");
+}
+
+#[test]
+fn a_query_that_takes_dates_for_text_gets_their_text() {
+    let shell = with_days("23.11.2026|01.02.2026");
+    for (query, answer) in [
+        ("SELECT substr(day, 4) AS x FROM t", "11.2026\n02.2026"),
+        ("SELECT day || '!' AS x FROM t", "23.11.2026!\n01.02.2026!"),
+        ("SELECT concat(day, '!') AS x FROM t", "23.11.2026!\n01.02.2026!"),
+        ("SELECT count(*) AS x FROM t WHERE day LIKE '23.%'", "1"),
+        ("SELECT count(*) AS x FROM t WHERE day = '01.02.2026'", "1"),
+        ("SELECT count(*) AS x FROM t WHERE day IN ('01.02.2026', '23.11.2026')", "2"),
+        ("SELECT max(to_date(day, '%d.%m.%Y')) AS x FROM t", "2026-11-23"),
+        ("SELECT max(to_timestamp(day || ' 10:00', '%d.%m.%Y %R')) AS x FROM t", "2026-11-23T10:00:00"),
+        ("SELECT max(to_timestamp(day, '%d.%m.%Y')) AS x FROM t", "2026-11-23T00:00:00"),
+        ("SELECT day AS x FROM t WHERE day = '2026-02-01'", "2026-02-01"),
+    ] {
+        assert_eq!(shell.answer("a.csv", query), format!("x\n{answer}\n"), "{query}");
+    }
+    shell.warned("a.csv", "SELECT max(day) FROM t WHERE day LIKE '%2026'", "compared as text");
+}

@@ -1,0 +1,44 @@
+//! A row that holds the sum of the rows above it gets a warning that names its line.
+
+use std::io::Write;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+use crate::shell::Shell;
+
+const SUM: &str = "SELECT sum(amount) AS s FROM t";
+
+#[test]
+fn a_total_is_named() {
+    for (rest, warning) in [
+        ("Total,,30.5\n", "a.csv: line 4 (\"Total\") holds the sum"),
+        (",GRAND TOTAL:,30.5\n\n", "line 4 (\"GRAND TOTAL:\")"),
+        ("Summe,,30.51\n", "line 4 (\"Summe\")"),
+        ("North Total,,30.5\nSouth,Ely,1\n", "line 4 (\"North Total\")"),
+        (",,30.5\n", "line 4 holds the sum"),
+    ] {
+        let shell =
+            Shell::new(&[("a.csv", &format!("region,town,amount\nNorth,York,10\nNorth,Hull,20.5\n{rest}"))]);
+        shell.warned("a.csv", SUM, warning);
+    }
+}
+
+#[test]
+fn a_name_or_a_coincidence_is_no_total() {
+    for rows in ["Shell,10\nBP,20\nTotal,25\n", "a,1\nb,2\nc,3\n", "a,1\n,2\n,3\n"] {
+        Shell::new(&[("a.csv", &format!("company,amount\n{rows}"))]).answer("a.csv", SUM);
+    }
+}
+
+#[test]
+fn a_total_beyond_the_sample_is_named() {
+    let text = format!("item,amount\n{}Total,120000\n", "some text to fill the sample,2\n".repeat(60_000));
+    let mut zipped = GzEncoder::new(vec![], Compression::fast());
+    zipped.write_all(text.as_bytes()).unwrap();
+    let shell = Shell::new(&[("a.csv", &text)]);
+    shell.write("a.csv.gz", zipped.finish().unwrap());
+    for file in ["a.csv", "a.csv.gz"] {
+        assert_eq!(shell.warned(file, SUM, "line 60002 (\"Total\")"), "s\n240000\n");
+    }
+}

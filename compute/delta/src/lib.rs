@@ -1,0 +1,13 @@
+//! Reads Delta Lake tables, on a disk or in a bucket. That project's kernel interprets the log, applies
+//! deletion vectors and column mappings, and refuses features that it lacks. All functions block.
+//!
+//! | module | what |
+//! |---|---|
+//! | `table` | one version of a table: its columns, its files and their rows |
+//! | `condition` | the conditions by which files are skipped |
+
+mod condition;
+mod table;
+
+pub use condition::{Comparison, Condition};
+pub use table::{DataFile, Table, is_table};

@@ -1,0 +1,25 @@
+//! Serves SQL queries over Arrow Flight SQL, the protocol of ADBC's and JDBC's drivers.
+//!
+//! Each query runs in a process of its own, a *worker*. So a query that overflows its stack or exhausts the
+//! memory ends no other query, and one whose client has gone can be ended at any point. The server keeps no
+//! state about a client: tickets and prepared statements hold their query.
+//!
+//! | module | what |
+//! |---|---|
+//! | `server` | the listener, and what it demands beyond loopback |
+//! | `logins` | passwords and tokens |
+//! | `service`, `metadata` | the calls of Flight SQL |
+//! | `workers` | starts workers, relays their answers, and ends them |
+//! | `messages` | what the server and a worker send each other |
+//! | [`worker`] | the worker's side |
+
+mod logins;
+mod messages;
+mod metadata;
+mod server;
+mod service;
+pub mod worker;
+mod workers;
+
+pub use messages::Query;
+pub use server::{Options, serve};

@@ -1,0 +1,148 @@
+//! Starts a worker for each query, relays its answer, and ends it when its client goes.
+
+use std::ffi::OsString;
+use std::io;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arrow_flight::FlightData;
+use futures::TryStreamExt;
+use futures::stream::{self, BoxStream, StreamExt};
+use prost::Message;
+use prost::bytes::Bytes;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, Command};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use crate::messages::{Query, Reply, framed};
+use crate::worker::CLEAN_UP_TIMEOUT;
+
+/// How many queries may wait for their turn, and for how long.
+const MAX_WAITING: usize = 64;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A query whose client has read nothing for this long is ended if another one waits.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// gRPC sends an error's message in a header, whose size clients limit.
+const MAX_ERROR_CHARS: usize = 600;
+
+pub type Answer = BoxStream<'static, Result<FlightData, Status>>;
+
+pub struct Workers {
+    /// The program and its arguments.
+    command: Vec<OsString>,
+    running: Semaphore,
+    waiting: Semaphore,
+}
+
+impl Workers {
+    pub fn new(command: Vec<OsString>, max_queries: usize) -> Self {
+        Workers { command, running: Semaphore::new(max_queries), waiting: Semaphore::new(MAX_WAITING) }
+    }
+
+    /// Runs a query until it ends, or until its answer is dropped.
+    pub fn run(self: &Arc<Self>, query: Query) -> Answer {
+        let ((out, parts), workers) = (mpsc::channel(1), self.clone());
+        let ended = tokio::spawn(async move { workers.supervise(&query, out).await });
+        // The outcome has a way of its own, so that it reaches a client whose queue is full.
+        let failure = stream::once(ended).filter_map(|ended| async {
+            ended.unwrap_or_else(|error| Err(Status::internal(error.to_string()))).err().map(Err)
+        });
+        ReceiverStream::new(parts).map(Ok).chain(failure).boxed()
+    }
+
+    /// Plans a query, and returns the schemas of its answer and of its parameters.
+    pub async fn prepare(self: &Arc<Self>, text: String) -> Result<[FlightData; 2], Status> {
+        let query = Query { text, parameters: vec![], is_prepared_only: true };
+        let schemas: Vec<FlightData> = self.run(query).try_collect().await?;
+        schemas.try_into().map_err(|_| Status::internal("the query's process has sent no schemas"))
+    }
+
+    async fn supervise(&self, query: &Query, out: mpsc::Sender<FlightData>) -> Result<(), Status> {
+        let _turn = tokio::select! {
+            turn = self.turn() => turn?,
+            () = out.closed() => return Ok(()),
+        };
+        let mut child =
+            self.spawn().map_err(|error| Status::unavailable(format!("cannot start the query: {error}")))?;
+        let relayed = tokio::select! {
+            relayed = self.relay(query, &mut child, &out) => relayed,
+            () = out.closed() => Ok(()),
+        };
+        // Closing its input tells a worker that still runs to clean up and exit.
+        drop((child.stdin.take(), child.stdout.take()));
+        let exit = timeout(2 * CLEAN_UP_TIMEOUT, child.wait()).await;
+        relayed?;
+        match exit {
+            Ok(Ok(status)) if status.success() => Ok(()),
+            Ok(Ok(status)) => Err(Status::internal(format!(
+                "the query's process has ended ({status}): it may have run out of memory, or the query is nested too deeply"
+            ))),
+            _ => Err(Status::internal("the query's process does not end")),
+        }
+    }
+
+    async fn turn(&self) -> Result<SemaphorePermit<'_>, Status> {
+        let busy = || {
+            Status::resource_exhausted("the server runs as many queries as --max-queries allows: try again")
+        };
+        let _waiting = self.waiting.try_acquire().map_err(|_| busy())?;
+        timeout(WAIT_TIMEOUT, self.running.acquire()).await.ok().and_then(Result::ok).ok_or_else(busy)
+    }
+
+    fn spawn(&self) -> io::Result<Child> {
+        let (program, arguments) = self.command.split_first().ok_or(io::ErrorKind::NotFound)?;
+        Command::new(program)
+            .args(arguments)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+    }
+
+    /// Passes replies on until the worker's output ends. Its exit status tells whether they were complete.
+    async fn relay(
+        &self,
+        query: &Query,
+        child: &mut Child,
+        out: &mpsc::Sender<FlightData>,
+    ) -> Result<(), Status> {
+        let (Some(input), Some(output)) = (&mut child.stdin, &mut child.stdout) else { return Ok(()) };
+        if input.write_all(&framed(query)).await.is_err() {
+            return Ok(());
+        }
+        while let Ok(length) = output.read_u32().await {
+            let mut frame = vec![0; length as usize];
+            if output.read_exact(&mut frame).await.is_err() {
+                break;
+            }
+            let reply =
+                Reply::decode(Bytes::from(frame)).map_err(|error| Status::internal(error.to_string()))?;
+            let Some(data) = reply.data else {
+                return Err(Status::invalid_argument(String::from_iter(
+                    reply.error.chars().take(MAX_ERROR_CHARS),
+                )));
+            };
+            tokio::select! {
+                _ = out.send(data) => {}
+                () = self.stalled() => {
+                    return Err(Status::aborted("the answer was not read while other queries waited: run the query again"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns when a query that waits for its client must make room for another one.
+    async fn stalled(&self) {
+        sleep(STALL_TIMEOUT).await;
+        while self.waiting.available_permits() == MAX_WAITING {
+            sleep(Duration::from_millis(250)).await;
+        }
+    }
+}

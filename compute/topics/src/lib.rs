@@ -1,0 +1,17 @@
+//! Reads the committed records of a topic by their offsets, from Quorate or from Kafka. It joins no consumer
+//! group, and changes nothing. All functions block.
+//!
+//! | module | what |
+//! |---|---|
+//! | `settings` | the brokers and the login, from the variables of an application |
+//! | `topic` | requests to the leaders of partitions, repeated while leaders change |
+//! | `committed` | which records of a fetch a reader may see |
+
+mod committed;
+mod settings;
+mod topic;
+
+pub use committed::Committed;
+pub use quorate_kafka::records::Record;
+pub use settings::full_name;
+pub use topic::Topic;
