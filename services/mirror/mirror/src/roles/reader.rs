@@ -215,8 +215,12 @@ impl Roles {
         for (request, read) in self.reads.iter_mut().filter(|(_, read)| read.file.id == file) {
             suppliers.append(&mut read.suppliers);
             requests.push(*request);
+            // Only a read whose client is taking a piece has to wait for the host.
+            if read.phase == Phase::Verifying {
+                read.phase = Phase::Waiting;
+            }
         }
-        requests.into_iter().for_each(|request| self.end_read(request, Outcome::WrongDigest));
+        requests.into_iter().for_each(|request| self.end_read_soon(request, Outcome::WrongDigest));
         suppliers.into_iter().for_each(|supplier| self.link.send(supplier, Message::Doubt { file }));
         self.cache.delete_file(file, &mut self.link);
     }

@@ -192,6 +192,20 @@ fn a_file_with_a_wrong_digest_does_not_come_back_from_peers() {
 }
 
 #[test]
+fn a_wrong_digest_does_not_delete_a_piece_while_another_client_takes_it() {
+    let mut ring = Ring::new(1, LARGE);
+    let slow = ring.read(0..1, file(3))[0];
+    ring.stalled.insert(slow);
+    ring.has_wrong_digest = true;
+    let quick = ring.read(0..1, file(3))[0];
+    assert_eq!(ring.outcome(quick), Outcome::WrongDigest);
+    assert_eq!(ring.hosts[0].pieces, [file(3).piece(0)].into());
+    ring.after(0, 0, Event::Delivered(slow));
+    assert_eq!(ring.outcome(slow), Outcome::WrongDigest);
+    assert!(ring.hosts[0].pieces.is_empty());
+}
+
+#[test]
 fn recovered_pieces_are_announced() {
     let mut ring = Ring::new(3, LARGE);
     for piece in file(150).pieces() {
