@@ -39,7 +39,7 @@ pub struct Server {
 #[derive(Deserialize, Serialize)]
 pub struct ClientQuery {
     text: String,
-    /// See [`Query::parameters`].
+    /// See [`worker::parameters`].
     parameters: Vec<u8>,
     tables: Tables,
 }
@@ -65,6 +65,10 @@ impl Server {
 
     fn answer(self, query: Query, place: RunTarget) -> Result<(), Error> {
         let Query { text, parameters, is_prepared_only } = query;
+        let mib = place.memory.unwrap_or(Settings::default().memory_bytes >> 20);
+        let mib = (mib / usize::from(self.options.max_queries)).max(1);
+        worker::limit_memory((mib as u64).saturating_mul(1 << 20))?;
+        let parameters = worker::parameters(parameters)?;
         let tables = mentioned(self.tables, &text).fixed(&place)?;
         let query = ClientQuery { text, parameters, tables };
         if place.cluster && !is_prepared_only {
@@ -72,11 +76,9 @@ impl Server {
                 Ok(send_file(folder, warnings)?)
             });
         }
-        let mib = place.memory.unwrap_or(Settings::default().memory_bytes >> 20);
-        let memory = Some((mib / usize::from(self.options.max_queries)).max(1));
         // On a cluster, --scratch is for the result, and may be in a bucket.
         let scratch = place.scratch.clone().filter(|_| !place.cluster);
-        let cx = RunTarget { memory, scratch, ..place }.context(false)?;
+        let cx = RunTarget { memory: Some(mib), scratch, ..place }.context(false)?;
         if is_prepared_only {
             query.tables.register(&cx)?;
             cx.restrict_to_queries(None);

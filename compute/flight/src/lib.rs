@@ -7,17 +7,20 @@
 //! | module | what |
 //! |---|---|
 //! | `server` | the listener, and what it demands beyond loopback |
+//! | `connections`, `turns` | how clients share descriptors and workers |
 //! | `logins` | passwords and tokens |
 //! | `service`, `metadata` | the calls of Flight SQL |
 //! | `workers` | starts workers, relays their answers, and ends them |
 //! | `messages` | what the server and a worker send each other |
 //! | [`worker`] | the worker's side |
 
+mod connections;
 mod logins;
 mod messages;
 mod metadata;
 mod server;
 mod service;
+mod turns;
 pub mod worker;
 mod workers;
 

@@ -11,7 +11,7 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 /// Attempts are not throttled, so a password must withstand guessing.
-const MIN_PASSWORD_BYTES: usize = 16;
+const MIN_PASSWORD_CHARS: usize = 16;
 
 pub struct Logins {
     /// The keys for passwords and for tokens. They are random, so a restart ends all tokens.
@@ -70,9 +70,9 @@ fn users(text: &str, key: &Key) -> Result<HashMap<String, Tag>, String> {
     {
         let (name, password) =
             line.split_once(':').ok_or_else(|| format!("line {number} is not NAME:PASSWORD"))?;
-        if password.len() < MIN_PASSWORD_BYTES {
+        if password.chars().count() < MIN_PASSWORD_CHARS {
             return Err(format!(
-                "the password in line {number} has fewer than {MIN_PASSWORD_BYTES} characters"
+                "the password in line {number} has fewer than {MIN_PASSWORD_CHARS} characters"
             ));
         }
         if users.insert(name.to_owned(), hmac::sign(key, password.as_bytes())).is_some() {

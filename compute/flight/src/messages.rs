@@ -6,14 +6,22 @@
 use arrow_flight::FlightData;
 use prost::Message;
 
+/// The limit for the parameters of a query, both as they are sent and decoded.
+pub const MAX_PARAMETER_BYTES: usize = 1 << 20;
+pub const LONG_PARAMETERS: &str = "the parameters of a query may have 1 MiB";
+
+/// The limit for a [`Reply`], which the server holds in memory. Only a single row makes one that long.
+pub const MAX_REPLY_BYTES: usize = 64 << 20;
+
 /// A query with its parameters. It is also the handle of a prepared statement, and the content of a ticket.
 #[derive(Clone, Message)]
 pub struct Query {
     #[prost(string, tag = "1")]
     pub text: String,
-    /// Arrow's IPC stream of one row, or empty.
-    #[prost(bytes = "vec", tag = "2")]
-    pub parameters: Vec<u8>,
+    /// The messages in which the client has sent one row. Only a worker decodes them, because Arrow allocates
+    /// whatever a compressed buffer claims to need.
+    #[prost(message, repeated, tag = "2")]
+    pub parameters: Vec<FlightData>,
     /// Asks for two schemas, of the answer and of the parameters, in place of the answer.
     #[prost(bool, tag = "3")]
     pub is_prepared_only: bool,

@@ -9,7 +9,7 @@ use arrow_flight::sql::{
     CommandGetCatalogs, CommandGetDbSchemas, CommandGetSqlInfo, CommandGetTableTypes, CommandGetTables,
     SqlInfo, SqlSupportedTransaction,
 };
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::workers::Workers;
 
@@ -41,6 +41,7 @@ pub async fn tables(
     command: CommandGetTables,
     names: &[String],
     workers: &Arc<Workers>,
+    client: &str,
 ) -> Result<RecordBatch, Status> {
     let mut rows = command.clone().into_builder();
     for name in names {
@@ -48,9 +49,12 @@ pub async fn tables(
         alone.append(CATALOG, SCHEMA, name, TABLE_TYPE, &Schema::empty())?;
         let mut schema = Schema::empty();
         if command.include_schema && alone.build()?.num_rows() > 0 {
-            match table_schema(workers, name).await {
+            match table_schema(workers, client, name).await {
                 Ok(found) => schema = found,
-                Err(status) => log::warn!("the table {name}: {}", status.message()),
+                Err(status) if status.code() == Code::InvalidArgument => {
+                    log::warn!("the table {name}: {}", status.message());
+                }
+                Err(status) => return Err(status),
             }
         }
         rows.append(CATALOG, SCHEMA, name, TABLE_TYPE, &schema)?;
@@ -58,8 +62,9 @@ pub async fn tables(
     Ok(rows.build()?)
 }
 
-pub async fn table_schema(workers: &Arc<Workers>, name: &str) -> Result<Schema, Status> {
-    let [answer, _] = workers.prepare(format!("SELECT * FROM \"{}\"", name.replace('"', "\"\""))).await?;
+pub async fn table_schema(workers: &Arc<Workers>, client: &str, name: &str) -> Result<Schema, Status> {
+    let [answer, _] =
+        workers.prepare(client, format!("SELECT * FROM \"{}\"", name.replace('"', "\"\""))).await?;
     Schema::try_from(&answer).map_err(|error| Status::internal(error.to_string()))
 }
 

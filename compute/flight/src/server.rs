@@ -11,9 +11,9 @@ use arrow_flight::flight_service_server::FlightServiceServer;
 use clap::Args;
 use tokio::net::{TcpListener, lookup_host};
 use tonic::Request;
-use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Identity, Server, ServerTlsConfig};
 
+use crate::connections::Connections;
 use crate::logins::Logins;
 use crate::metadata;
 use crate::service::Service;
@@ -45,9 +45,12 @@ pub struct Options {
     /// A file with a line NAME:PASSWORD for each user who may log in
     #[arg(long, value_name = "FILE")]
     users_file: Option<PathBuf>,
-    /// How many queries run at a time. Each gets an equal share of --memory
+    /// How many queries run at a time. One client may run all but one. Each gets an equal share of --memory
     #[arg(long, default_value_t = 4, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     pub max_queries: u16,
+    /// End a query that has run for this long
+    #[arg(long, default_value_t = 3600, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    query_timeout: u32,
 }
 
 impl Options {
@@ -95,17 +98,24 @@ pub async fn serve(options: &Options, tables: Vec<String>, worker: Vec<OsString>
             .map_err(|error| format!("--cert-file and --key-file: {}", root_cause(&error)))?;
     }
     let listener = options.bind().await?;
-    let workers = Arc::new(Workers::new(worker, options.max_queries.into()));
+    let timeout = Duration::from_secs(options.query_timeout.into());
+    let workers = Arc::new(Workers::new(worker, options.max_queries.into(), timeout));
     for table in &tables {
-        metadata::table_schema(&workers, table).await.map_err(|status| status.message().to_owned())?;
+        metadata::table_schema(&workers, "", table).await.map_err(|status| status.message().to_owned())?;
     }
     let address = listener.local_addr().map_err(|error| error.to_string())?;
     println!("Flight SQL is served at {scheme}://{address}");
     let service = Service { workers, logins: logins.clone(), tables };
-    let admit = move |request: Request<()>| logins.user(request.metadata()).map(|_| request);
+    let connections = Arc::new(Connections::default());
+    let incoming = connections.clone().accept(listener);
+    let admit = move |request: Request<()>| {
+        let user = logins.user(request.metadata())?;
+        request.remote_addr().into_iter().for_each(|peer| connections.note_call(peer, user.clone()));
+        Ok(request)
+    };
     let served = server
         .add_service(FlightServiceServer::with_interceptor(service, admit))
-        .serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true)));
+        .serve_with_incoming(incoming);
     served.await.map_err(|error| root_cause(&error))
 }
 

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use arrow::datatypes::Schema;
 use arrow::error::ArrowError;
-use arrow::ipc::writer::{IpcWriteOptions, StreamWriter};
-use arrow_flight::decode::FlightRecordBatchStream;
+use arrow::ipc::writer::IpcWriteOptions;
 use arrow_flight::encode::FlightDataEncoderBuilder;
-use arrow_flight::error::FlightError;
 use arrow_flight::sql::server::{FlightSqlService, PeekableFlightDataStream};
 use arrow_flight::sql::{
     ActionClosePreparedStatementRequest, ActionCreatePreparedStatementRequest,
@@ -29,7 +27,7 @@ use prost::bytes::Bytes;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::logins::Logins;
-use crate::messages::Query;
+use crate::messages::{LONG_PARAMETERS, MAX_PARAMETER_BYTES, Query};
 use crate::metadata;
 use crate::workers::{Answer, Workers};
 
@@ -80,21 +78,32 @@ fn schema_bytes(schema: &FlightData) -> Result<Bytes, ArrowError> {
     Ok(bytes)
 }
 
-/// Encodes the values that a client binds, which must be one row.
-async fn parameters(request: Upload) -> Result<Vec<u8>, Status> {
-    let data = request.into_inner().try_filter(|data| std::future::ready(!data.data_header.is_empty()));
-    let mut batches = FlightRecordBatchStream::new_from_flight_data(data.map_err(FlightError::from));
-    let mut encoded = vec![];
-    while let Some(row) = batches.try_next().await? {
-        if row.num_rows() + usize::from(!encoded.is_empty()) > 1 {
-            return Err(invalid("a query takes one row of parameters"));
+/// Collects the messages with the values that a client binds.
+async fn parameters(request: Upload) -> Result<Vec<FlightData>, Status> {
+    let mut upload = request.into_inner();
+    let mut messages = vec![];
+    let mut bytes = 0;
+    while let Some(data) = upload.try_next().await? {
+        if !data.data_header.is_empty() {
+            let data = FlightData { flight_descriptor: None, ..data };
+            bytes += size_of::<FlightData>() + data.encoded_len();
+            messages.push(data);
         }
-        if row.num_rows() == 1 {
-            let mut writer = StreamWriter::try_new(&mut encoded, &row.schema()).map_err(invalid)?;
-            writer.write(&row).and_then(|()| writer.finish()).map_err(invalid)?;
+        if bytes > MAX_PARAMETER_BYTES {
+            return Err(invalid(LONG_PARAMETERS));
         }
     }
-    Ok(encoded)
+    Ok(messages)
+}
+
+impl Service {
+    /// Returns who shares one part of the server: a user, or without logins a connection.
+    fn client<T>(&self, request: &Request<T>) -> Result<String, Status> {
+        Ok(match self.logins.user(request.metadata())? {
+            user if user.is_empty() => request.remote_addr().map(|it| it.to_string()).unwrap_or_default(),
+            user => user,
+        })
+    }
 }
 
 #[tonic::async_trait]
@@ -130,16 +139,16 @@ impl FlightSqlService for Service {
         info(&TicketStatementQuery { statement_handle: command.prepared_statement_handle }, request)
     }
 
-    async fn do_get_statement(&self, ticket: TicketStatementQuery, _: Request<Ticket>) -> Rows {
-        Ok(Response::new(self.workers.run(query(ticket.statement_handle)?)))
+    async fn do_get_statement(&self, ticket: TicketStatementQuery, request: Request<Ticket>) -> Rows {
+        Ok(Response::new(self.workers.run(&self.client(&request)?, query(ticket.statement_handle)?)))
     }
 
     async fn do_action_create_prepared_statement(
         &self,
         request: ActionCreatePreparedStatementRequest,
-        _: Request<Action>,
+        call: Request<Action>,
     ) -> Result<ActionCreatePreparedStatementResult, Status> {
-        let [answer, parameters] = self.workers.prepare(request.query.clone()).await?;
+        let [answer, parameters] = self.workers.prepare(&self.client(&call)?, request.query.clone()).await?;
         Ok(ActionCreatePreparedStatementResult {
             prepared_statement_handle: Query { text: request.query, ..Query::default() }
                 .encode_to_vec()
@@ -227,8 +236,8 @@ impl FlightSqlService for Service {
         info(&command, request)
     }
 
-    async fn do_get_tables(&self, command: CommandGetTables, _: Request<Ticket>) -> Rows {
-        rows(metadata::tables(command, &self.tables, &self.workers).await?)
+    async fn do_get_tables(&self, command: CommandGetTables, request: Request<Ticket>) -> Rows {
+        rows(metadata::tables(command, &self.tables, &self.workers, &self.client(&request)?).await?)
     }
 
     async fn get_flight_info_sql_info(

@@ -9,14 +9,15 @@ use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use arrow::error::ArrowError;
-use arrow::ipc::writer::IpcWriteOptions;
+use arrow::ipc::writer::{IpcWriteOptions, StreamWriter};
+use arrow_flight::decode::FlightRecordBatchStream;
 use arrow_flight::encode::FlightDataEncoderBuilder;
 use arrow_flight::{FlightData, SchemaAsIpc};
-use futures::{FutureExt, StreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use prost::Message;
-use rustix::process::{Signal, getpid, kill_process};
+use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process, setrlimit};
 
-use crate::messages::{Query, Reply, framed};
+use crate::messages::{LONG_PARAMETERS, MAX_PARAMETER_BYTES, MAX_REPLY_BYTES, Query, Reply, framed};
 
 /// The time that a cancelled query has to remove its temporary files, or to cancel its job on a cluster.
 pub(crate) const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -37,6 +38,30 @@ pub fn run(answer: impl FnOnce(Query) -> Result<(), String>) -> ! {
     exit(1)
 }
 
+/// Makes allocations fail, and so ends this process, far beyond the memory that the engine may count. It does
+/// not count all: functions can build values of any size.
+pub fn limit_memory(counted_bytes: u64) -> io::Result<()> {
+    let old = getrlimit(Resource::Data);
+    let bytes = counted_bytes.saturating_mul(2).saturating_add(1 << 30);
+    Ok(setrlimit(Resource::Data, Rlimit { current: Some(bytes.min(old.current.unwrap_or(bytes))), ..old })?)
+}
+
+/// Returns a query's parameters as Arrow's IPC stream of one row, or nothing if it has none.
+pub fn parameters(messages: Vec<FlightData>) -> io::Result<Vec<u8>> {
+    let mut batches = FlightRecordBatchStream::new_from_flight_data(stream::iter(messages).map(Ok));
+    let mut encoded = vec![];
+    while let Some(row) = batches.try_next().now_or_never().unwrap_or(Ok(None)).map_err(io::Error::other)? {
+        if row.num_rows() + usize::from(!encoded.is_empty()) > 1 {
+            return Err(io::Error::other("a query takes one row of parameters"));
+        }
+        if row.num_rows() == 1 {
+            let mut writer = StreamWriter::try_new(&mut encoded, &row.schema()).map_err(io::Error::other)?;
+            writer.write(&row).and_then(|()| writer.finish()).map_err(io::Error::other)?;
+        }
+    }
+    if encoded.len() > MAX_PARAMETER_BYTES { Err(io::Error::other(LONG_PARAMETERS)) } else { Ok(encoded) }
+}
+
 fn read_query() -> io::Result<Query> {
     let mut length = [0; 4];
     io::stdin().read_exact(&mut length)?;
@@ -53,6 +78,9 @@ fn end_with_input() {
 }
 
 fn send(reply: &Reply) -> io::Result<()> {
+    if reply.encoded_len() > MAX_REPLY_BYTES {
+        return Err(io::Error::other(format!("a row has more than {} MiB", MAX_REPLY_BYTES >> 20)));
+    }
     let mut out = io::stdout().lock();
     out.write_all(&framed(reply))?;
     out.flush()

@@ -13,17 +13,14 @@ use prost::Message;
 use prost::bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use crate::messages::{Query, Reply, framed};
+use crate::turns::Turns;
 use crate::worker::CLEAN_UP_TIMEOUT;
-
-/// How many queries may wait for their turn, and for how long.
-const MAX_WAITING: usize = 64;
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A query whose client has read nothing for this long is ended if another one waits.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,19 +33,22 @@ pub type Answer = BoxStream<'static, Result<FlightData, Status>>;
 pub struct Workers {
     /// The program and its arguments.
     command: Vec<OsString>,
-    running: Semaphore,
-    waiting: Semaphore,
+    turns: Turns,
+    /// The time after which a query is ended.
+    timeout: Duration,
 }
 
 impl Workers {
-    pub fn new(command: Vec<OsString>, max_queries: usize) -> Self {
-        Workers { command, running: Semaphore::new(max_queries), waiting: Semaphore::new(MAX_WAITING) }
+    pub fn new(command: Vec<OsString>, max_queries: usize, timeout: Duration) -> Self {
+        Workers { command, turns: Turns::new(max_queries), timeout }
     }
 
     /// Runs a query until it ends, or until its answer is dropped.
-    pub fn run(self: &Arc<Self>, query: Query) -> Answer {
-        let ((out, parts), workers) = (mpsc::channel(1), self.clone());
-        let ended = tokio::spawn(async move { workers.supervise(&query, out).await });
+    pub fn run(self: &Arc<Self>, client: &str, query: Query) -> Answer {
+        let (out, parts) = mpsc::channel(1);
+        let workers = self.clone();
+        let client = client.to_owned();
+        let ended = tokio::spawn(async move { workers.supervise(&client, &query, out).await });
         // The outcome has a way of its own, so that it reaches a client whose queue is full.
         let failure = stream::once(ended).filter_map(|ended| async {
             ended.unwrap_or_else(|error| Err(Status::internal(error.to_string()))).err().map(Err)
@@ -57,15 +57,20 @@ impl Workers {
     }
 
     /// Plans a query, and returns the schemas of its answer and of its parameters.
-    pub async fn prepare(self: &Arc<Self>, text: String) -> Result<[FlightData; 2], Status> {
+    pub async fn prepare(self: &Arc<Self>, client: &str, text: String) -> Result<[FlightData; 2], Status> {
         let query = Query { text, parameters: vec![], is_prepared_only: true };
-        let schemas: Vec<FlightData> = self.run(query).try_collect().await?;
+        let schemas: Vec<FlightData> = self.run(client, query).try_collect().await?;
         schemas.try_into().map_err(|_| Status::internal("the query's process has sent no schemas"))
     }
 
-    async fn supervise(&self, query: &Query, out: mpsc::Sender<FlightData>) -> Result<(), Status> {
+    async fn supervise(
+        &self,
+        client: &str,
+        query: &Query,
+        out: mpsc::Sender<FlightData>,
+    ) -> Result<(), Status> {
         let _turn = tokio::select! {
-            turn = self.turn() => turn?,
+            turn = self.turns.take(client) => turn?,
             () = out.closed() => return Ok(()),
         };
         let mut child =
@@ -73,6 +78,7 @@ impl Workers {
         let relayed = tokio::select! {
             relayed = self.relay(query, &mut child, &out) => relayed,
             () = out.closed() => Ok(()),
+            () = sleep(self.timeout) => Err(Status::deadline_exceeded("the query has run longer than --query-timeout allows")),
         };
         // Closing its input tells a worker that still runs to clean up and exit.
         drop((child.stdin.take(), child.stdout.take()));
@@ -85,14 +91,6 @@ impl Workers {
             ))),
             _ => Err(Status::internal("the query's process does not end")),
         }
-    }
-
-    async fn turn(&self) -> Result<SemaphorePermit<'_>, Status> {
-        let busy = || {
-            Status::resource_exhausted("the server runs as many queries as --max-queries allows: try again")
-        };
-        let _waiting = self.waiting.try_acquire().map_err(|_| busy())?;
-        timeout(WAIT_TIMEOUT, self.running.acquire()).await.ok().and_then(Result::ok).ok_or_else(busy)
     }
 
     fn spawn(&self) -> io::Result<Child> {
@@ -141,7 +139,7 @@ impl Workers {
     /// Returns when a query that waits for its client must make room for another one.
     async fn stalled(&self) {
         sleep(STALL_TIMEOUT).await;
-        while self.waiting.available_permits() == MAX_WAITING {
+        while !self.turns.is_contended() {
             sleep(Duration::from_millis(250)).await;
         }
     }

@@ -1,15 +1,21 @@
 """`quorate-compute serve`, with ADBC, pandas, Polars and JDBC."""
 
+import concurrent.futures
 import contextlib
 import os
 import pathlib
+import resource
 import signal
+import socket
+import ssl
 
 import adbc_driver_manager
 import pandas
 import polars
+import pyarrow as pa
 from adbc_driver_flightsql import DatabaseOptions
 from adbc_driver_manager import Error
+from pyarrow import flight
 
 from proof.clients.processes import ROOT, run, until
 
@@ -28,6 +34,12 @@ def workers(server):
         with contextlib.suppress(FileNotFoundError):
             found += map(int, (task / "children").read_text().split())
     return found
+
+
+def field(number, data):
+    """A short field of a Protobuf message."""
+    assert len(data) < 128
+    return bytes([number << 3 | 2, len(data)]) + data
 
 
 class Serve(Case):
@@ -153,6 +165,62 @@ class Serve(Case):
         self.assertEqual(self.fetch(self.connect(url), COUNT), [(3,)])
         with self.assertRaisesRegex(Exception, "was not read while other queries waited"):
             cursor.fetch_arrow_table()
+
+    def test_one_client_leaves_room_for_another(self):
+        server, url = self.visits("--max-queries=2")
+        greedy = flight.connect(url)
+        query = field(1, f"SELECT sum(value % 7) FROM ({ENDLESS})".encode())
+        ticket = field(1, b"type.googleapis.com/arrow.flight.protocol.sql.TicketStatementQuery") + field(2, field(1, query))
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            for _ in range(2):
+                pool.submit(greedy.do_get, flight.Ticket(ticket))
+            try:
+                until(lambda: workers(server), "the first query", SECONDS)
+                self.assertEqual(self.fetch(self.connect(url), COUNT), [(3,)])
+            finally:
+                self.end_group(server)
+
+    def test_limits_of_a_query(self):
+        connection = self.connect(self.visits("--memory=64", "--query-timeout=10")[1])
+        for query, cause in [
+            ("SELECT repeat(page, 70000000) FROM visits LIMIT 1", "more than 64 MiB"),
+            ("SELECT cardinality(range(seconds * 40000000)) FROM visits LIMIT 1", "allocation failed"),
+            (f"SELECT sum(value % 7) FROM ({ENDLESS})", "--query-timeout"),
+        ]:
+            with self.subTest(cause), self.assertRaisesRegex(Error, cause):
+                self.fetch(connection, query)
+        with self.assertRaisesRegex(Error, "may have 1 MiB"):
+            self.fetch(connection, "SELECT length(?)", ("x" * 2**21,))
+
+    def test_the_server_does_not_decompress_parameters(self):
+        client = flight.connect(self.visits()[1])
+        command = field(1, b"type.googleapis.com/arrow.flight.protocol.sql.CommandPreparedStatementQuery")
+        descriptor = flight.FlightDescriptor.for_command(command + field(2, field(1, field(1, b"SELECT length($1)"))))
+        row = pa.record_batch({"$1": ["x" * 2**21]})
+        options = flight.FlightCallOptions(write_options=pa.ipc.IpcWriteOptions(compression="zstd"))
+        writer, reader = client.do_put(descriptor, row.schema, options)
+        with writer:
+            writer.write(row)
+            writer.done_writing()
+            self.assertLess(len(reader.read()), 10_000)
+
+    def test_idle_connections_without_a_login_take_no_room(self):
+        flags, limits = self.secure(), resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (128, limits[1]))
+        try:
+            _, url = self.visits(*flags)
+        finally:
+            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+        login = {"username": "ada", "password": PASSWORD, DatabaseOptions.TLS_ROOT_CERTS.value: (self.folder / "cert").read_text()}
+        cursor = self.connect(url, **login).cursor()
+        self.addCleanup(cursor.close)
+        cursor.execute("SELECT value FROM generate_series(1, 20000000)")
+        tls = ssl.create_default_context(cafile=self.folder / "cert")
+        for _ in range(150):
+            plain = socket.create_connection(("127.0.0.1", int(url.rpartition(":")[2])), timeout=10)
+            self.enterContext(tls.wrap_socket(plain, server_hostname="127.0.0.1"))
+        self.assertEqual(len(cursor.fetch_arrow_table()), 20_000_000)
+        self.assertEqual(self.fetch(self.connect(url, **login), COUNT), [(3,)])
 
     def test_tls_and_logins(self):
         flags = self.secure()
