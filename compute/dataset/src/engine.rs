@@ -27,6 +27,7 @@ use crate::job::Job;
 use crate::memory::Memory;
 use crate::node::{Node, Planner};
 use crate::remote::{Cluster, Remote, run};
+use crate::semi_join::PushDownSemiJoin;
 use crate::source::external;
 use crate::source::inputs::Inputs;
 use crate::source::ordering::OrderedText;
@@ -140,6 +141,7 @@ impl Engine {
         SessionContext::register_udaf(&session, sum());
         session.add_analyzer_rule(Arc::new(Arithmetic));
         session.add_analyzer_rule(Arc::new(OrderedText(warnings)));
+        session.add_optimizer_rule(Arc::new(PushDownSemiJoin));
         external::install(&session);
         Engine {
             runtime: runtime.ok(),

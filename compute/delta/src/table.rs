@@ -127,11 +127,9 @@ impl Table {
         let engine = &*self.engine;
         let root = self.snapshot.table_root();
         let location = root.join(&file.path)?;
-        // The kernel would look for the same path in the table's own bucket, or request any URL of HTTP.
-        if (location.scheme(), location.host_str()) != (root.scheme(), root.host_str()) {
-            return Err(
-                "files in another bucket or on another server, as a shallow clone has, are not read".into()
-            );
+        // Otherwise a writer of the log could make a query read any file, or request any URL.
+        if !location.as_str().starts_with(root.as_str()) {
+            return Err("files outside the table's folder, as a shallow clone has, are not read".into());
         }
         // A deletion vector ends with the last deleted row.
         let mut are_kept = file.dv_info.get_selection_vector(engine, root)?.map(Vec::into_iter);

@@ -29,7 +29,9 @@ impl DateOrders {
     /// Returns the orders in which `text` is a date, or `None` if there is none.
     pub fn of(text: &str) -> Option<Self> {
         let fits = |order| numeric(text, order).is_some();
-        DateOrders { day_first: fits(Dates::DayFirst), month_first: fits(Dates::MonthFirst) }.if_any()
+        let orders = DateOrders { day_first: fits(Dates::DayFirst), month_first: fits(Dates::MonthFirst) };
+        // Nobody writes the month first with dots, so 10.13.2020 is a version number.
+        orders.if_any().filter(|_| orders.day_first || !text.contains('.'))
     }
 
     pub fn merge(self, other: Self) -> Option<Self> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 
-use crate::date::iso;
+use crate::date::{date, iso};
 use crate::inferred_type::InferredType;
 use crate::json::Arrangement;
 use crate::number::Shape;
@@ -84,6 +84,8 @@ pub struct FileLayout {
     pub warnings: Vec<String>,
     /// Whether the file is known to have rows without any value.
     pub has_empty_rows: bool,
+    /// The number of rows, if the file states it.
+    pub rows: Option<u64>,
 }
 
 impl FileLayout {
@@ -99,6 +101,7 @@ impl FileLayout {
             aliases,
             warnings,
             has_empty_rows: false,
+            rows: None,
         }
     }
 
@@ -141,8 +144,12 @@ pub struct ColumnLayout {
     pub witness: Option<Witness>,
     /// Whether the column is text, although most of its values look like numbers or times.
     pub has_numbers_as_text: bool,
+    /// Whether the column has dates, but is text because a query uses it as text.
+    pub has_dates_as_text: bool,
     /// The first value with more digits than a floating-point number holds.
     pub rounded: Option<Witness>,
+    /// For integers and dates, the least and the greatest value that files state. It is only an estimate.
+    pub range: Option<(i64, i64)>,
 }
 
 impl ColumnLayout {
@@ -155,6 +162,12 @@ impl ColumnLayout {
             }
             _ => false,
         }
+    }
+
+    /// Parses a date that is written as those of this column are. Returns the days since the Unix epoch.
+    pub fn parse_date(&self, text: &str) -> Option<i32> {
+        let order = if let InferredType::NumericDate(orders) = self.seen { orders.only() } else { None };
+        date(text, order.unwrap_or_default())
     }
 
     /// Returns true if the column has dates in which day and month cannot be told apart.

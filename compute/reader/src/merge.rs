@@ -33,7 +33,9 @@ impl Columns {
             seen: InferredType::Nothing,
             witness: None,
             has_numbers_as_text: false,
+            has_dates_as_text: false,
             rounded: None,
+            range: None,
         });
         self.tallies.push(Tally::default());
         self.known.insert(name.to_owned(), self.all.len() - 1);
@@ -60,6 +62,12 @@ impl Columns {
             column.witness = witness();
         }
         column.seen = merged;
+    }
+
+    /// Extends the range of a column's values by these ranges.
+    pub fn widen(&mut self, at: usize, ranges: impl IntoIterator<Item = (i64, i64)>) {
+        let ranges = ranges.into_iter().chain(self.all[at].range);
+        self.all[at].range = ranges.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
     }
 
     /// Adds a value of JSON.
@@ -104,6 +112,7 @@ impl Columns {
             if let Some(place) = place {
                 check_types(&self.all[place], column, &schema.file.path)?;
                 self.all[place].rounded = self.all[place].rounded.take().or_else(|| column.rounded.clone());
+                self.widen(place, column.range);
                 self.add(place, column.seen.clone(), || column.witness.clone());
                 self.tallies[place].merge(&tallies[at]);
             }

@@ -8,9 +8,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, UInt32Array, UInt64Array};
-use arrow::compute::take;
-use arrow::datatypes::{DataType, FieldRef, Fields, Schema};
+use arrow::array::{ArrayRef, AsArray, UInt32Array, UInt64Array};
+use arrow::compute::{cast, max, min, take};
+use arrow::datatypes::{DataType, FieldRef, Fields, Int64Type, Schema};
 use parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
 use parquet::basic::{ColumnOrder, Type};
@@ -124,9 +124,8 @@ pub fn infer(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result
         .map(|group| group.compressed_size().clamp(1, bytes as i64) as u64)
         .collect();
     let mut columns = Columns::default();
-    for (expected, field) in
-        typed(metadata, &nanoseconds, |_| options.has_views)?.schema().fields().iter().enumerate()
-    {
+    let footer = typed(metadata, &nanoseconds, |_| options.has_views)?;
+    for (expected, field) in footer.schema().fields().iter().enumerate() {
         if columns.position(field.name()) != expected {
             return Err(failure(format!("two columns are named {}", field.name())));
         }
@@ -135,13 +134,25 @@ pub fn infer(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result
         let is_number = field.data_type().is_numeric() || field.data_type().is_temporal();
         columns.tallies[expected].add("", is_number);
         columns.add(expected, seen, || Some(witness.clone()));
+        columns.widen(expected, range(&footer, expected));
     }
     let form = Form::Parquet { groups, columns: vec![], nanoseconds };
-    Ok(FileSchema {
-        file: FileLayout::new(path, bytes, FileEncoding::default(), form),
-        columns,
-        nameless: None,
-    })
+    let rows = footer.metadata().file_metadata().num_rows().try_into().ok();
+    let file = FileLayout { rows, ..FileLayout::new(path, bytes, FileEncoding::default(), form) };
+    Ok(FileSchema { file, columns, nameless: None })
+}
+
+/// Returns the least and the greatest value that a file states for a column of integers or dates.
+fn range(footer: &ArrowReaderMetadata, at: usize) -> Option<(i64, i64)> {
+    let data_type = footer.schema().field(at).data_type();
+    if !data_type.is_integer() && *data_type != DataType::Date32 {
+        return None;
+    }
+    let Bounds { least, greatest, .. } = of_statistics(footer, at, data_type)?;
+    let numbers = |values| cast(values, &DataType::Int64).ok();
+    let least = min(numbers(&least)?.as_primitive::<Int64Type>())?;
+    let greatest = max(numbers(&greatest)?.as_primitive::<Int64Type>())?;
+    (least <= greatest).then_some((least, greatest))
 }
 
 /// The least and the greatest value of a column, for each row group of a file. A file that is not Parquet

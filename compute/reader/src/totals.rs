@@ -21,8 +21,8 @@ const LABELS: [&str; 22] = [
     "suma",
     "summa",
     "razem",
-    "Итого",
-    "Всего",
+    "итого",
+    "всего",
     "合計",
     "合计",
     "总计",
@@ -36,18 +36,24 @@ pub const UNCHECKED: &str = "a row may hold a total";
 /// How far a total may be from the sum, relative to it. The rows above may have been rounded.
 const TOLERANCE: f64 = 1e-3;
 
-/// Returns a record's label: its first value that is not empty.
+/// Returns a record's label: its first value that is neither empty nor begins with a digit.
 pub fn label<'a>(values: impl IntoIterator<Item = &'a str>) -> &'a str {
-    values.into_iter().find(|value| !value.is_empty()).unwrap_or_default()
+    values
+        .into_iter()
+        .find(|value| value.starts_with(|first: char| !first.is_ascii_digit()))
+        .unwrap_or_default()
 }
 
 /// Returns true if a label is one of those for totals, and nothing else.
 #[inline]
 pub fn is_label(text: &str) -> bool {
     const LONGEST: usize = 16;
-    text.len() <= LONGEST && !text.starts_with(|first: char| first.is_ascii_digit()) && {
+    text.len() <= LONGEST && {
         let text = text.trim_matches([' ', ':']);
-        LABELS.iter().any(|label| label.eq_ignore_ascii_case(text))
+        match text.is_ascii() {
+            true => LABELS.iter().any(|label| label.eq_ignore_ascii_case(text)),
+            false => LABELS.iter().any(|label| label.chars().eq(text.chars().flat_map(char::to_lowercase))),
+        }
     }
 }
 

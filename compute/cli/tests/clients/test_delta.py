@@ -47,7 +47,7 @@ class Delta(Case):
         self.assertEqual(rows, sorted(expected, key=lambda row: row["id"]))
 
     def commit(self, *actions):
-        version = DeltaTable(self.path).version() + 1
+        version = len(list(self.path.glob("_delta_log/*.json")))
         (self.path / f"_delta_log/{version:020}.json").write_text("\n".join(map(json.dumps, actions)))
 
     def first_file(self):
@@ -124,8 +124,11 @@ class Delta(Case):
     def test_files_that_are_elsewhere_or_gone_are_errors(self):
         write_deltalake(self.path, people([1]))
         file = self.first_file()
-        self.commit({"add": file | {"path": f"s3://other{self.path}/{file['path']}"}})
-        self.assert_refused("another bucket", "SELECT * FROM t", TABLE)
         shutil.move(self.path / file["path"], self.folder / "moved.parquet")
+        before = file["path"]
+        for path in f"s3://other{self.path}/{before}", "../moved.parquet", f"file://{self.folder}/moved.parquet":
+            self.commit({"remove": {"path": before, "dataChange": True}}, {"add": file | {"path": path}})
+            self.assert_refused("outside the table's folder", "SELECT * FROM t", TABLE)
+            before = path
         self.assert_refused(file["path"], "SELECT * FROM t", TABLE, "--read=version=0")
         self.assert_refused("has no versions", "SELECT * FROM t", "--table=t=moved.parquet", "--read=version=0")

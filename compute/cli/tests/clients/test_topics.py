@@ -52,10 +52,23 @@ class Topics(Case):
         self.assertEqual(self.rows("SELECT key, value FROM t", self.table), [{"key": "ff", "value": "plain"}])
 
     def test_a_field_does_not_hide_a_column_of_the_record(self):
-        self.fill([{"key": "outer", "value": '{"key":"inner"}'}])
+        self.fill([{"key": "outer", "value": '{"key":"inner","Time":1}'}])
         done = self.compute("sql", "SELECT key, key_2 FROM t", "--format=csv", self.table)
         self.assertEqual(done.stdout, "key,key_2\nouter,inner\n")
-        self.assertIn("is the column key_2", done.stderr)
+        self.assertIn('is the column "key_2"', done.stderr)
+        self.assertIn('is the column "Time"', self.compute("sql", "SELECT Time FROM t", self.table).stderr)
+
+    def test_a_sample_of_aborted_records_decides_nothing(self):
+        store().create_topic(self.name)
+        producer = store().producer(**{"transactional.id": f"shop.{self.name}"})
+        producer.init_transactions(SECONDS)
+        for count, end in (1500, producer.abort_transaction), (1, producer.commit_transaction), (300, producer.abort_transaction):
+            producer.begin_transaction()
+            for _ in range(count):
+                producer.produce(f"shop.{self.name}", '{"n":1}')
+            producer.flush(SECONDS)
+            end(SECONDS)
+        self.assertEqual(self.value("SELECT sum(n) FROM t", self.table), 1)
 
     def test_every_compression(self):
         store().create_topic(self.name)
@@ -118,6 +131,8 @@ class Topics(Case):
         self.assertEqual(self.value("SELECT sum(n) FROM t", self.table), 2300.5)
         [row] = self.rows("SELECT * FROM t WHERE offset = 300", self.table)
         self.assertIs(row["late"], True)
+        self.assert_refused("type.FIELD=TYPE", "SELECT count(late) FROM t", self.table)
+        self.assertEqual(self.value("SELECT count(late) FROM t", self.table, "--read=type.late=boolean"), 1)
 
     def test_each_query_of_a_prompt_has_its_own_offsets(self):
         self.fill(['{"n":1}'])

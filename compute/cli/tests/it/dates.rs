@@ -30,6 +30,8 @@ fn other_dates_are_ordered_with_a_warning() {
     for (days, remedy) in [
         ("1/3/2026|2/1/2026", "dates=day-first"),
         ("23/11/2026|11/24/2026", "dates=day-first"),
+        ("10.1.2019|10.13.2020", "dates=day-first"),
+        ("31.12.2025 10:00|15.01.2026 10:00", "to_date"),
         ("14-Mar-26|30-Jan-26", "to_date"),
         ("Mar 2026|Nov 2026", "to_date"),
         ("14. März 2026|30. Dezember 2025", "to_date"),
@@ -79,9 +81,47 @@ fn a_query_that_takes_dates_for_text_gets_their_text() {
         ("SELECT max(to_date(day, '%d.%m.%Y')) AS x FROM t", "2026-11-23"),
         ("SELECT max(to_timestamp(day || ' 10:00', '%d.%m.%Y %R')) AS x FROM t", "2026-11-23T10:00:00"),
         ("SELECT max(to_timestamp(day, '%d.%m.%Y')) AS x FROM t", "2026-11-23T00:00:00"),
-        ("SELECT day AS x FROM t WHERE day = '2026-02-01'", "2026-02-01"),
+        ("SELECT count(*) AS x FROM t WHERE day <> 'none'", "2"),
+        ("SELECT left(d, 2) AS x FROM (SELECT lag(day) OVER () AS d FROM t) WHERE d IS NOT NULL", "23"),
     ] {
         assert_eq!(shell.answer("a.csv", query), format!("x\n{answer}\n"), "{query}");
     }
-    shell.warned("a.csv", "SELECT max(day) FROM t WHERE day LIKE '%2026'", "compared as text");
+    for rest in ["ORDER BY day", "AND day = '2026-11-23'", "AND day IN ('2026-11-23', '2026-02-01')"] {
+        shell.warned("a.csv", &format!("SELECT 1 FROM t WHERE day LIKE '%2026' {rest}"), "in day as text");
+    }
+}
+
+#[test]
+fn literals_may_be_written_as_the_file_writes_dates() {
+    let shell = Shell::new(&[(
+        "a.csv",
+        "d,e,s\n31.12.2025,15.01.2026,2025/12/31\n02.03.2026,25.01.2026,2026/03/02\n",
+    )]);
+    for condition in [
+        "d > '01.02.2026'",
+        "d = '2026-03-02'",
+        "d BETWEEN '01.03.2026' AND '03.03.2026'",
+        "d IS DISTINCT FROM '31.12.2025'",
+        "nullif(d, '31.12.2025') IS NOT NULL",
+        "CASE d WHEN '02.03.2026' THEN true END",
+        "s >= '2026/01/01'",
+        // Only the column that is used as text becomes text.
+        "d > '2026-01-01' AND e LIKE '%2026'",
+    ] {
+        let query = format!("SELECT d FROM t WHERE {condition}");
+        assert_eq!(shell.answer("a.csv", &query), "d\n2026-03-02\n", "{condition}");
+    }
+}
+
+#[test]
+fn dates_are_matched_with_ambiguous_ones_by_their_text() {
+    let shell = Shell::new(&[("a.csv", "d,e\n31.12.2025,02.03.2026\n02.03.2026,01.02.2026\n")]);
+    for (query, count) in [
+        ("SELECT 1 FROM t a JOIN t b ON a.d = b.e", 1),
+        ("SELECT 1 FROM t WHERE d IN (SELECT e FROM t)", 1),
+        ("SELECT d FROM t UNION SELECT e FROM t", 3),
+    ] {
+        let said = shell.sql("a.csv", &format!("SELECT count(*) AS n FROM ({query})"));
+        assert_eq!(said.output, format!("n\n{count}\n"), "{query}: {said:?}");
+    }
 }

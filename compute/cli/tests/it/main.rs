@@ -13,6 +13,7 @@ mod errors;
 mod examples;
 mod folders;
 mod inputs;
+mod joins;
 mod kills;
 mod limits;
 mod mapreduce;

@@ -14,6 +14,8 @@ fn a_total_is_named() {
     for (rest, warning) in [
         ("Total,,30.5\n", "a.csv: line 4 (\"Total\") holds the sum"),
         (",GRAND TOTAL:,30.5\n\n", "line 4 (\"GRAND TOTAL:\")"),
+        ("2026,Total,30.5\n", "line 4 (\"Total\")"),
+        ("ИТОГО,,30.5\n", "line 4 (\"ИТОГО\")"),
         ("Summe,,30.51\n", "line 4 (\"Summe\")"),
         ("North Total,,30.5\nSouth,Ely,1\n", "line 4 (\"North Total\")"),
         (",,30.5\n", "line 4 holds the sum"),

@@ -1,45 +1,82 @@
-//! Notices a query that takes dates such as 31.12.2026 for the text that its files have.
+//! Queries over dates such as 31.12.2026. A query may write its literals as the files do, or take such a
+//! column for text. All plans here have coerced types.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, lit};
 use quorate_reader::ColumnLayout;
 
-use crate::source::ordering::sources;
+use crate::source::ordering::{is_iso_date, sources};
 
-/// Returns true if a plan, in which types are coerced, treats such a column as text.
-pub fn are_used_as_text(plan: &LogicalPlan) -> bool {
-    let mut is_found = false;
-    let _ = plan.apply_with_subqueries(|node| {
-        let has_dates = |text: &Expr| sources(node, text).iter().any(ColumnLayout::has_local_dates);
-        node.apply_expressions(|expression| {
-            is_found |= expression.exists(|part| Ok(used_as_text(part).is_some_and(has_dates)))?;
-            Ok(TreeNodeRecursion::Continue)
+/// Turns the literals beside such a column into dates, if they are written as its values are.
+pub fn read_literals(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let of_node = |node: LogicalPlan| {
+        let names = NamePreserver::new(&node);
+        node.clone().map_expressions(|expression| {
+            let name = names.save(&expression);
+            let read = expression.transform_up(|part| read_operands(&node, part))?;
+            Ok(read.update_data(|expression| name.restore(expression)))
         })
-    });
-    is_found
+    };
+    plan.transform_up_with_subqueries(of_node).data()
 }
 
-/// Returns the operand that an expression converts to text, parses with a format, or tests for equality with
-/// a string that is not of the form 2026-12-31.
-fn used_as_text(expression: &Expr) -> Option<&Expr> {
-    match expression {
-        Expr::Cast(cast) if cast.field.data_type().is_string() => Some(&cast.expr),
-        Expr::TryCast(cast) if cast.field.data_type().is_string() => Some(&cast.expr),
-        Expr::ScalarFunction(call) if call.name().starts_with("to_timestamp") && call.args.len() > 1 => {
-            call.args.first()
-        }
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq | Operator::NotEq, right }) => {
-            [(left, right), (right, left)].into_iter().find(|(_, it)| is_no_date(it)).map(|(it, _)| &**it)
-        }
-        Expr::InList(within) if within.list.iter().any(is_no_date) => Some(&within.expr),
-        _ => None,
+fn read_operands(node: &LogicalPlan, expression: Expr) -> Result<Transformed<Expr>> {
+    let mut columns = vec![];
+    expression.apply_children(|operand| {
+        columns.extend(sources(node, operand).into_iter().filter(ColumnLayout::has_local_dates));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    expression.map_children(|operand| {
+        let text = cast_to_date(&operand).and_then(|text| text.as_literal()?.try_as_str()?);
+        Ok(match text.and_then(|text| columns.first()?.parse_date(text)) {
+            Some(day) => Transformed::yes(lit(ScalarValue::Date32(Some(day)))),
+            None => Transformed::no(operand),
+        })
+    })
+}
+
+fn cast_to_date(expression: &Expr) -> Option<&Expr> {
+    let Expr::Cast(cast) = expression else { return None };
+    (*cast.field.data_type() == DataType::Date32).then_some(&cast.expr)
+}
+
+/// Counts the places where a plan converts a date to text, parses a date with a format, or casts text to a
+/// date although it is not one.
+pub fn count_uses_as_text(plan: &LogicalPlan) -> Result<usize> {
+    let mut count = 0;
+    plan.apply_with_subqueries(|node| {
+        let schema = merge_schema(&node.inputs());
+        let is_date = |operand: &Expr| operand.get_type(&schema).is_ok_and(|it| it == DataType::Date32);
+        let is_use = |part: &Expr| match part {
+            Expr::Cast(cast) if cast.field.data_type().is_string() => is_date(&cast.expr),
+            Expr::TryCast(cast) if cast.field.data_type().is_string() => is_date(&cast.expr),
+            Expr::ScalarFunction(call) if call.name().starts_with("to_timestamp") => {
+                matches!(&call.args[..], [value, _, ..] if is_date(value))
+            }
+            _ => cast_to_date(part).is_some_and(|text| has_other_text(node, text)),
+        };
+        node.apply_expressions(|expression| {
+            expression.apply(|part| {
+                count += usize::from(is_use(part));
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    })?;
+    Ok(count)
+}
+
+/// Returns true if a literal or a column is known to have text that CAST does not take for a date.
+fn has_other_text(node: &LogicalPlan, text: &Expr) -> bool {
+    if let Some(text) = text.as_literal().and_then(|value| value.try_as_str()?) {
+        return !is_iso_date(text);
     }
-}
-
-/// Returns true if an expression is a literal whose cast to a date fails.
-fn is_no_date(expression: &Expr) -> bool {
-    let Expr::Cast(cast) = expression else { return false };
-    *cast.field.data_type() == DataType::Date32
-        && cast.expr.as_literal().is_some_and(|value| value.cast_to(&DataType::Date32).is_err())
+    sources(node, text).iter().any(|column| {
+        column.seen.data_type().is_string()
+            && column.witness.as_ref().is_some_and(|it| !is_iso_date(it.value.trim_matches('"')))
+    })
 }

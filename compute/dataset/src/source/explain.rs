@@ -82,6 +82,14 @@ pub fn explain(
     }
 }
 
+/// Adds to the error about an unknown column that a topic may have the field all the same.
+pub fn unsampled_field(error: &DataFusionError) -> DataFusionError {
+    unreadable(format!(
+        "{} The fields of a topic are inferred from a sample: the option type.FIELD=TYPE adds another one",
+        error.strip_backtrace()
+    ))
+}
+
 /// Returns the names of the columns in the arguments of a function's calls, in lower case.
 fn arguments(statement: &Statement, function: &str) -> Vec<String> {
     let mut arguments = vec![];
@@ -150,11 +158,18 @@ pub fn why_type(column: &ColumnLayout) -> String {
 pub fn remedy(column: &ColumnLayout) -> &'static str {
     let value = column.witness.as_ref().map_or("", |witness| &witness.value);
     let is_number = |text: &str| text.parse::<i64>().is_ok();
-    let is_date = matches!(Vec::from_iter(value.split(['.', '/', '-']).map(str::len))[..], [1..=2, 1..=2, 4])
-        && is_number(&value.replace(['.', '/', '-'], ""));
+    let is_date = |text: &str| {
+        matches!(Vec::from_iter(text.split(['.', '/', '-']).map(str::len))[..], [1..=2, 1..=2, 4])
+            && is_number(&text.replace(['.', '/', '-'], ""))
+    };
+    // A string of JSON has its quotes.
+    let unquoted = value.trim_matches('"');
     match () {
-        () if is_date => "The option dates=day-first or dates=month-first reads such dates",
-        () if looks_like_date(value) || value.matches('/').count() == 2 => {
+        () if is_date(value) => "The option dates=day-first or dates=month-first reads such dates",
+        () if looks_like_date(value)
+            || value.matches('/').count() == 2
+            || unquoted.split(' ').any(is_date) =>
+        {
             "to_date(..., FORMAT) and to_timestamp(..., FORMAT) read other dates and times, with a FORMAT such as '%d %b %y'"
         }
         () if value.split(',').skip(1).all(|group| group.len() == 3)

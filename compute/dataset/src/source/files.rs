@@ -95,8 +95,8 @@ pub struct FileTable {
     pub without_columns: Option<String>,
     /// The names of the empty columns that get a numeric type instead of the default, text.
     empty_numbers: Vec<String>,
-    /// Whether dates such as 31.12.2026 are read as text.
-    keeps_dates_as_text: bool,
+    /// The names of the columns whose dates, such as 31.12.2026, are read as text.
+    dates_as_text: Vec<String>,
 }
 
 impl FileTable {
@@ -128,7 +128,7 @@ impl FileTable {
             lines: None,
             without_columns: None,
             empty_numbers: vec![],
-            keeps_dates_as_text: false,
+            dates_as_text: vec![],
         }
     }
 
@@ -140,20 +140,27 @@ impl FileTable {
                 columns.filter(|column| is_empty(column) && self.empty_numbers.contains(&column.name));
             empty.for_each(|column| column.seen = InferredType::declared(&DataType::Int64));
         }
-        if self.keeps_dates_as_text {
-            for column in Arc::make_mut(&mut layout).columns.iter_mut().filter(|it| it.has_local_dates()) {
-                (column.seen, column.has_numbers_as_text) = (InferredType::Text, true);
+        if !self.dates_as_text.is_empty() {
+            let columns = Arc::make_mut(&mut layout).columns.iter_mut();
+            for column in columns.filter(|it| it.has_local_dates() && self.dates_as_text.contains(&it.name)) {
+                column.seen = InferredType::Text;
+                column.has_dates_as_text = true;
             }
         }
         layout
     }
 
-    /// Returns a table in which dates such as 31.12.2026 are text, if there are any and no option asks for
-    /// them.
-    pub fn with_dates_as_text(&self) -> Option<Self> {
+    /// Returns the names of the columns with dates such as 31.12.2026, unless an option asks for such dates.
+    pub fn local_dates(&self) -> Vec<String> {
         let layout = self.layout();
-        (layout.notation.dates == Dates::Iso && layout.columns.iter().any(ColumnLayout::has_local_dates))
-            .then(|| FileTable { keeps_dates_as_text: true, ..self.clone() })
+        let is_inferred =
+            |column: &&ColumnLayout| layout.notation.dates == Dates::Iso && column.has_local_dates();
+        layout.columns.iter().filter(is_inferred).map(|column| column.name.clone()).collect()
+    }
+
+    pub fn with_dates_as_text(&self, names: &[String]) -> Option<Self> {
+        let dates_as_text = self.local_dates().into_iter().filter(|name| names.contains(name)).collect();
+        Some(FileTable { dates_as_text, ..self.clone() })
     }
 
     /// For `.tsv` files, returns a table that reads the same files as lines, in a single column named `line`.

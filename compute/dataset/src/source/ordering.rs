@@ -4,9 +4,10 @@
 
 use std::sync::Arc;
 
-use datafusion::common::Column;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, ScalarValue};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, LogicalPlan, Operator};
@@ -22,6 +23,33 @@ const ORDERING: [&str; 4] = ["min", "max", "least", "greatest"];
 #[derive(Debug)]
 pub struct OrderedText(pub Arc<Warnings>);
 
+impl OrderedText {
+    fn warn_of_dates(&self, node: &LogicalPlan, compared: &Expr) {
+        for ColumnLayout { name, .. } in sources(node, compared).iter().filter(|it| it.has_dates_as_text) {
+            self.0.add(format!(
+                "the query uses the dates in {name} as text, so they are also ordered and compared as text. \
+                 to_date({name}, FORMAT) makes dates of them, with a FORMAT such as '%d.%m.%Y'"
+            ));
+        }
+    }
+}
+
+/// Returns true if CAST takes `text` for a date.
+pub fn is_iso_date(text: &str) -> bool {
+    ScalarValue::from(text).cast_to(&DataType::Date32).is_ok()
+}
+
+/// Returns the operands of an expression, if one of them is a string such as '2026-12-31'.
+fn beside_iso_date(expression: &Expr) -> Result<Vec<&Expr>> {
+    let mut operands = vec![];
+    expression.apply_children(|operand| {
+        operands.push(operand);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    let is_date = |it: &&Expr| it.as_literal().and_then(|value| value.try_as_str()?).is_some_and(is_iso_date);
+    Ok(if operands.iter().any(is_date) { operands } else { vec![] })
+}
+
 impl AnalyzerRule for OrderedText {
     fn name(&self) -> &str {
         "ordered_text"
@@ -30,6 +58,7 @@ impl AnalyzerRule for OrderedText {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         plan.apply_with_subqueries(|node| {
             let warn = |ordered: &Expr| {
+                self.warn_of_dates(node, ordered);
                 for column in sources(node, ordered).iter().filter(|column| column.has_numbers_as_text) {
                     let cause = why_type(column);
                     let remedy = remedy(column);
@@ -49,6 +78,7 @@ impl AnalyzerRule for OrderedText {
             node.apply_expressions(|expression| {
                 expression.apply(|part| {
                     compared(part).into_iter().for_each(warn);
+                    beside_iso_date(part)?.into_iter().for_each(|operand| self.warn_of_dates(node, operand));
                     Ok(TreeNodeRecursion::Continue)
                 })
             })

@@ -22,10 +22,13 @@ use datafusion::sql::parser::{CopyToSource, Statement};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, visit_expressions_mut};
 use quorate_reader::ColumnLayout;
 
-use crate::source::explain::{explain, inferred_columns, is_unknown_name, mentions, refusing_function};
+use crate::source::explain::{
+    explain, inferred_columns, is_unknown_name, mentions, refusing_function, unsampled_field,
+};
 use crate::source::files::{FileTable, is_empty};
 use crate::source::inputs::Inputs;
 use crate::source::literals::keep_digits;
+use crate::source::topic::TopicTable;
 use crate::source::{copy, dates, statement};
 
 /// Plans a query.
@@ -87,14 +90,35 @@ impl Planner {
             Ok(plan) => Ok(plan),
             Err(error) => self.plan_again(error).await,
         };
-        let wants_text = |plan| coerced(&self.state, plan).is_ok_and(|plan| dates::are_used_as_text(&plan));
-        if files.iter().any(|table| table.with_dates_as_text().is_some())
-            && plan.as_ref().ok().is_none_or(wants_text)
-            && let Ok(plan) = self.plan_with(FileTable::with_dates_as_text).await
-        {
-            return Ok(plan);
+        let mut names: Vec<String> = files.iter().flat_map(FileTable::local_dates).collect();
+        names.sort_by_cached_key(|name| (!mentions(&self.statement, name), name.clone()));
+        names.dedup();
+        if names.is_empty() { plan } else { self.plan_with_dates(plan, &names).await }
+    }
+
+    /// Decides which of these columns with dates such as 31.12.2026 are read as text: as few as it takes to
+    /// give the statement text wherever it wants text. In `as_dates`, none is.
+    async fn plan_with_dates(&self, as_dates: Result<LogicalPlan>, names: &[String]) -> Result<LogicalPlan> {
+        /// All subsets of this many columns are tried.
+        const MAX_COLUMNS: usize = 6;
+        let judged = |plan: &LogicalPlan| {
+            let plan = dates::read_literals(coerced(&self.state, plan).ok()?).ok()?;
+            Some((dates::count_uses_as_text(&plan).ok()?, plan))
+        };
+        let mut best = as_dates.as_ref().ok().and_then(judged);
+        let mut choices = Vec::from_iter(1..1usize << names.len().min(MAX_COLUMNS));
+        choices.sort_by_key(|choice| choice.count_ones());
+        for choice in choices {
+            let uses = best.as_ref().map_or(usize::MAX, |(uses, _)| *uses);
+            if uses == 0 {
+                break;
+            }
+            let chosen = names.iter().zip(0..MAX_COLUMNS).filter(|(_, at)| choice >> at & 1 == 1);
+            let texts: Vec<String> = chosen.map(|(name, _)| name.clone()).collect();
+            let plan = self.plan_with(|table| table.with_dates_as_text(&texts)).await;
+            best = plan.as_ref().ok().and_then(judged).filter(|(fewer, _)| *fewer < uses).or(best);
         }
-        plan
+        best.map_or(as_dates, |(_, plan)| Ok(plan))
     }
 
     async fn plan_again(&mut self, mut error: DataFusionError) -> Result<LogicalPlan> {
@@ -120,6 +144,9 @@ impl Planner {
             && let Some(plan) = self.plan_with_empty_columns(&files).await?
         {
             return Ok(plan);
+        }
+        if is_unknown_name(&error) && self.tables.iter().any(|(_, table)| table.is::<TopicTable>()) {
+            return Err(unsampled_field(&error));
         }
         let columns = self.tables.iter().flat_map(|(_, table)| inferred_columns(&**table)).collect();
         Err(explain(&self.statement, &files, columns, error))

@@ -45,6 +45,9 @@ pub trait Scan: fmt::Debug + fmt::Display + DeserializeOwned + Serialize + Send 
     /// Estimates the bytes that are read, so that joins hold the smaller table in memory.
     fn bytes(&self) -> usize;
 
+    /// Adds what is known about the rows and their values, from which the sizes of joins are estimated.
+    fn refine(&self, _: &mut Statistics) {}
+
     /// Returns true if the types were inferred from a sample, so that a value may not fit them.
     fn is_sampled(&self) -> bool;
 
@@ -169,7 +172,9 @@ impl<S: Scan> ExecutionPlan for ScanExec<S> {
     }
 
     fn partition_statistics(&self, _: Option<usize>) -> Result<Arc<Statistics>> {
-        let unknown = Statistics::new_unknown(&self.schema());
-        Ok(Arc::new(Statistics { total_byte_size: Precision::Inexact(self.scan.bytes()), ..unknown }))
+        let mut statistics = Statistics::new_unknown(&self.schema());
+        statistics.total_byte_size = Precision::Inexact(self.scan.bytes());
+        self.scan.refine(&mut statistics);
+        Ok(Arc::new(statistics))
     }
 }

@@ -131,6 +131,16 @@ impl TopicTable {
                 }
             }
         }
+        // All sampled records may have been aborted, or tombstones.
+        for (partition, mut range) in offsets {
+            while !inference.has_values() && !range.is_empty() {
+                let records = reader
+                    .fetch(partition, range.clone(), SAMPLE_BYTES)
+                    .map_err(|cause| topic.failed(cause))?;
+                topic.visit(partition, &records, |record| inference.add(&topic, partition, record))?;
+                range.start = records.offsets.end;
+            }
+        }
         let columns = Mutex::new(Arc::new(inference.columns().map_err(|cause| topic.failed(cause))?));
         Ok(TopicTable { topic, inference: Mutex::new(inference), columns, action: Arc::default() })
     }

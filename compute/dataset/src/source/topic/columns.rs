@@ -86,9 +86,10 @@ impl Columns {
         let named = self.named_fields();
         warnings.add_rounded(projection.iter().filter_map(|at| named.get(at.checked_sub(COMMON.len())?)));
         for (field, named) in self.fields.iter().flatten().zip(&named) {
-            if projection.iter().any(|at| COMMON.get(*at) == Some(&field.name.as_str())) {
+            let mut read = projection.iter().filter_map(|at| COMMON.get(*at));
+            if let Some(common) = read.find(|common| common.eq_ignore_ascii_case(&field.name)) {
                 warnings.add(format!(
-                    "in the topic {topic}, the column {0} is that of the record. The field {0} of its value is the column {1}",
+                    "in the topic {topic}, the column {common} is that of the record. The field {} of its value is the column \"{}\"",
                     field.name, named.name
                 ));
             }
@@ -146,6 +147,10 @@ impl Inference {
             );
         }
         Ok(())
+    }
+
+    pub fn has_values(&self) -> bool {
+        self.counts != (0, 0)
     }
 
     /// Returns the columns. The first call decides whether the values are JSON: they are if most are objects.
