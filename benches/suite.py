@@ -29,6 +29,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from benches import suite_pages
+from benches.compute import tpch
 from benches.suite_pages import Result
 from benches.suite_run import ROUNDS, Options, Run
 from benches.suite_sections import SECTIONS
@@ -65,6 +66,11 @@ def peer_version(peer: str, options: Options) -> str:
         for package in options.rabbitmq.glob("conda-meta/rabbitmq-server-*.json"):
             return f"RabbitMQ {package.name.split('-')[2]}"
         raise SystemExit(f"{options.rabbitmq} is no conda environment with rabbitmq-server: name one with --rabbitmq")
+    if peer in ("DuckDB", "Spark"):
+        program(str(tpch.PROGRAM))
+        for package in options.tpch.glob(f"{'duckdb' if peer == 'DuckDB' else 'pyspark'}-*.dist-info"):
+            return f"{peer} {package.stem.partition('-')[2]}"
+        raise SystemExit(f"{options.tpch} has no Python package of {peer}: name their folder with --tpch")
     if peer == "MinIO":
         load_generator()
     if peer == "Valkey":
@@ -164,6 +170,7 @@ def parse() -> Options:
     parser.add_argument("--valkey", default="", help="the folder of Valkey's programs (default: on PATH)")
     parser.add_argument("--jars", type=pathlib.Path, default=".", help="the folder of Kafka's jars, as for benches/kafka/goals.py")
     parser.add_argument("--rabbitmq", type=pathlib.Path, default=RABBITMQ, help="its conda environment, as for benches/amqp/speed.py")
+    parser.add_argument("--tpch", type=pathlib.Path, default=ROOT / "target/benches/tpch", help="the folder of the Python packages for TPC-H")
     parser.add_argument("--minutes", type=float, default=math.inf, help="go down to two long rounds if the run would take longer")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="only try the sections, with tiny loads, and store nothing")

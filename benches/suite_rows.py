@@ -220,6 +220,15 @@ ROWS = {
         Row("restart.seconds", "all members are killed and started again, s"),
         Row("hang.seconds", "the leader hangs with its connections open, s"),
     ],
+    "tpch": [
+        Row("scale-1.seconds", "the 22 queries of TPC-H at scale 1, s"),
+        Row("scale-10.seconds", "the 22 queries of TPC-H at scale 10, s", is_in_readme=True),
+        Row("scale-10.memory", "… peak memory, MB"),
+    ],
+    "spark": [
+        Row("scale-1.seconds", "TPC-H on a cluster at scale 1, s"),
+        Row("scale-10.seconds", "TPC-H on a cluster at scale 10, s", is_in_readme=True),
+    ],
 }
 
 # The sections in each plot.

@@ -24,6 +24,7 @@ class Options(argparse.Namespace):
     valkey: str
     jars: pathlib.Path
     rabbitmq: pathlib.Path
+    tpch: pathlib.Path
     quick: bool
 
 

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from benches import members, tenfold
 from benches.amqp import speed as amqp
+from benches.compute import tpch
 from benches.etcd import keyspaces, recovery
 from benches.etcd.side_by_side import Report, Store, both
 from benches.kafka import speed as kafka_speed
@@ -421,6 +422,8 @@ SECTIONS = {
     "recovery": Section(failures, "etcd", 25),
     "collections": Section(large_values, "Valkey", 180),
     "memory": Section(key_memory, "Valkey", 130),
+    "tpch": Section(tpch.in_one_process, "DuckDB", 400),
+    "spark": Section(tpch.on_a_cluster, "Spark", 1200, disk_gb=25),
     "stack": Section(whole_stack, "etcd MinIO Kafka Valkey", 810),
     "bulk": Section(bulk_records, "Kafka", 400, disk_gb=25),
     "backlog": Section(backlog, "RabbitMQ", 200),
