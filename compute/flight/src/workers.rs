@@ -97,6 +97,8 @@ impl Workers {
         let (program, arguments) = self.command.split_first().ok_or(io::ErrorKind::NotFound)?;
         Command::new(program)
             .args(arguments)
+            // A process that runs out of memory while it prints a backtrace hangs.
+            .env("RUST_BACKTRACE", "0")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)

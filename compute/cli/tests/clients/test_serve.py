@@ -150,7 +150,8 @@ class Serve(Case):
         until(lambda: not workers(server), "the end of the query", SECONDS)
 
     def test_a_query_that_dies_is_an_error_of_its_client_alone(self):
-        server, url = self.visits()
+        self.variables = {"RUST_BACKTRACE": "1"}
+        server, url = self.visits("--memory=256")
         cursor = self.begin(url, ENDLESS)
         [worker] = workers(server)
         self.assertRaises(Error, self.fetch, self.connect(url), "SELECT " + "1 + " * 300_000 + "1")
