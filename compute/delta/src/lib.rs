@@ -5,8 +5,10 @@
 //! |---|---|
 //! | `table` | one version of a table: its columns, its files and their rows |
 //! | `condition` | the conditions by which files are skipped |
+//! | `confined` | the engine that reads nothing outside the table's folder |
 
 mod condition;
+mod confined;
 mod table;
 
 pub use condition::{Comparison, Condition};

@@ -22,6 +22,7 @@ use quorate_filesystem::{is_in_bucket, names_in};
 use url::Url;
 
 use crate::condition::Condition;
+use crate::confined::Confined;
 
 /// The name of a column that is read from every file, and that no table is expected to have.
 const ROW_INDEX: &str = "__quorate_row_index";
@@ -62,6 +63,7 @@ impl Table {
             (root, Arc::new(LocalFileSystem::new()))
         };
         let engine = Arc::new(DefaultEngineBuilder::new(store).build());
+        let engine = Arc::new(Confined { engine, root: root.clone() });
         let builder = version.into_iter().fold(Snapshot::builder_for(&root), |it, at| it.at_version(at));
         let snapshot = builder.build(&*engine)?;
         // The features for reading are checked when a scan is built.
@@ -127,10 +129,6 @@ impl Table {
         let engine = &*self.engine;
         let root = self.snapshot.table_root();
         let location = root.join(&file.path)?;
-        // Otherwise a writer of the log could make a query read any file, or request any URL.
-        if !location.as_str().starts_with(root.as_str()) {
-            return Err("files outside the table's folder, as a shallow clone has, are not read".into());
-        }
         // A deletion vector ends with the last deleted row.
         let mut are_kept = file.dv_info.get_selection_vector(engine, root)?.map(Vec::into_iter);
         let meta = FileMeta { location, last_modified: file.modification_time, size: file.size.try_into()? };

@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import struct
+import uuid
 import zlib
 
 import pyarrow as pa
@@ -113,6 +114,29 @@ class Delta(Case):
             self.rows("SELECT count(*) AS n, sum(id) AS s FROM t", TABLE), [{"n": 4997, "s": sum(range(5000)) - 4500}]
         )
         self.assertEqual(self.value("SELECT count(*) FROM t", TABLE), 4997)
+
+        (self.folder / "outside.bin").write_bytes(stored)
+        outside = descriptor | {"storageType": "p", "pathOrInlineDv": f"file://{self.folder}/outside.bin"}
+        removal = {"path": file["path"], "dataChange": True, "deletionVector": descriptor}
+        self.commit({"remove": removal}, {"add": file | {"deletionVector": outside}})
+        self.assert_refused("outside the table's folder", "SELECT * FROM t", TABLE)
+
+    def test_a_sidecar_that_is_elsewhere_is_refused(self):
+        write_deltalake(self.path, people([1]))
+        DeltaTable(self.path).create_checkpoint()
+        log = self.path / "_delta_log"
+        sidecar = self.folder / "sidecar.parquet"
+        shutil.move(log / f"{0:020}.checkpoint.parquet", sidecar)
+        (log / "_last_checkpoint").unlink()
+        actions = [*map(json.loads, (log / f"{0:020}.json").read_text().splitlines())]
+        features = {"readerFeatures": ["v2Checkpoint"], "writerFeatures": ["v2Checkpoint"]}
+        (log / f"{0:020}.checkpoint.{uuid.UUID(int=1)}.json").write_text("\n".join(map(json.dumps, [
+            {"checkpointMetadata": {"version": 0}},
+            {"protocol": {"minReaderVersion": 3, "minWriterVersion": 7, **features}},
+            next(action for action in actions if "metaData" in action),
+            {"sidecar": {"path": sidecar.as_uri(), "sizeInBytes": sidecar.stat().st_size, "modificationTime": 0}},
+        ])))
+        self.assert_refused("outside the table's folder", "SELECT * FROM t", TABLE)
 
     def test_an_unknown_feature_is_refused_by_name(self):
         write_deltalake(self.path, people([1]))

@@ -1,0 +1,109 @@
+//! Keeps the kernel within a table's folder. A log names data files, deletion vectors and sidecars by URL, so
+//! its writer could otherwise make a query read any file, or request any URL.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use delta_kernel::schema::SchemaRef;
+use delta_kernel::{
+    Engine, EngineData, EvaluationHandler, FileDataReadResultIterator, FileMeta, FileSize, FileSlice,
+    JsonHandler, KernelError, KernelResult, KernelResultIteratorStatic, ParquetFooter, ParquetHandler,
+    PredicateRef, StorageHandler,
+};
+use url::Url;
+
+/// An engine that reads only below `root`.
+#[derive(Clone)]
+pub struct Confined {
+    pub engine: Arc<dyn Engine>,
+    /// Ends with a slash.
+    pub root: Url,
+}
+
+impl Confined {
+    fn check(&self, file: &Url) -> KernelResult<()> {
+        if file.as_str().starts_with(self.root.as_str()) {
+            return Ok(());
+        }
+        Err(KernelError::unsupported(format!(
+            "{file} is outside the table's folder. Such files, as a shallow clone has, are not read"
+        )))
+    }
+}
+
+fn read_only<T>() -> KernelResult<T> {
+    Err(KernelError::unsupported("tables are not written"))
+}
+
+impl Engine for Confined {
+    fn evaluation_handler(&self) -> Arc<dyn EvaluationHandler> {
+        self.engine.evaluation_handler()
+    }
+
+    fn storage_handler(&self) -> Arc<dyn StorageHandler> {
+        Arc::new(self.clone())
+    }
+
+    /// The kernel finds all JSON files by listing the log's folder.
+    fn json_handler(&self) -> Arc<dyn JsonHandler> {
+        self.engine.json_handler()
+    }
+
+    fn parquet_handler(&self) -> Arc<dyn ParquetHandler> {
+        Arc::new(self.clone())
+    }
+}
+
+impl StorageHandler for Confined {
+    fn list_from(&self, path: &Url) -> KernelResult<KernelResultIteratorStatic<FileMeta>> {
+        self.check(path)?;
+        self.engine.storage_handler().list_from(path)
+    }
+
+    fn read_files(&self, files: Vec<FileSlice>) -> KernelResult<KernelResultIteratorStatic<Bytes>> {
+        files.iter().try_for_each(|(file, _)| self.check(file))?;
+        self.engine.storage_handler().read_files(files)
+    }
+
+    fn head(&self, path: &Url) -> KernelResult<FileMeta> {
+        self.check(path)?;
+        self.engine.storage_handler().head(path)
+    }
+
+    fn copy_atomic(&self, _: &Url, _: &Url) -> KernelResult<()> {
+        read_only()
+    }
+
+    fn put(&self, _: &Url, _: Bytes, _: bool) -> KernelResult<()> {
+        read_only()
+    }
+
+    fn delete(&self, _: &Url) -> KernelResult<()> {
+        read_only()
+    }
+}
+
+impl ParquetHandler for Confined {
+    fn read_parquet_files(
+        &self,
+        files: &[FileMeta],
+        schema: SchemaRef,
+        predicate: Option<PredicateRef>,
+    ) -> KernelResult<FileDataReadResultIterator> {
+        files.iter().try_for_each(|file| self.check(&file.location))?;
+        self.engine.parquet_handler().read_parquet_files(files, schema, predicate)
+    }
+
+    fn read_parquet_footer(&self, file: &FileMeta) -> KernelResult<ParquetFooter> {
+        self.check(&file.location)?;
+        self.engine.parquet_handler().read_parquet_footer(file)
+    }
+
+    fn write_parquet_file(
+        &self,
+        _: Url,
+        _: KernelResultIteratorStatic<Box<dyn EngineData>>,
+    ) -> KernelResult<FileSize> {
+        read_only()
+    }
+}
