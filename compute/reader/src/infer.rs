@@ -325,43 +325,41 @@ impl Sniffer<'_> {
 
     fn json(&self, mut file: FileLayout, head: &[u8], is_last: bool) -> Result<FileSchema, Error> {
         let Form::Json(arrangement) = file.form else { return Err(self.error(None, "it is not JSON")) };
-        let mut columns = Columns::default();
-        if self.depth == Depth::Sample {
-            self.objects(Buffer::new(head), arrangement, &mut columns, is_last)?;
-            return Ok(FileSchema { file, columns, nameless: None });
-        }
-        let text = || file.coding.open(self.path).map_err(|error| self.error(None, error));
-        let mut inferred = self.objects(Buffer::new(text()?), arrangement, &mut columns, true);
-        if inferred.is_err() && arrangement == Arrangement::Lines {
-            // The file seemed to have one object per line, but a later object may span several lines. Try
-            // again without that assumption.
-            columns = Columns::default();
-            let again = self.objects(Buffer::new(text()?), Arrangement::Values, &mut columns, true);
-            if again.is_ok() {
-                inferred = again;
-                file.form = Form::Json(Arrangement::Values);
+        let rows = if self.depth == Depth::Sample {
+            self.objects(Buffer::new(head), arrangement, is_last)?
+        } else {
+            let text = || file.coding.open(self.path).map_err(|error| self.error(None, error));
+            match self.objects(Buffer::new(text()?), arrangement, true) {
+                // The file seemed to have one object per line, but a later object may span several lines. Try
+                // again without that assumption.
+                Err(error) if arrangement == Arrangement::Lines => {
+                    file.form = Form::Json(Arrangement::Values);
+                    self.objects(Buffer::new(text()?), Arrangement::Values, true).map_err(|_| error)?
+                }
+                rows => rows?,
             }
-        }
-        inferred?;
-        Ok(FileSchema { file, columns, nameless: None })
+        };
+        file.warnings.extend(rows.totals.warning(is_last || self.depth == Depth::All));
+        Ok(FileSchema { file, columns: rows.columns, nameless: None })
     }
 
     fn objects<R: Read>(
         &self,
         mut text: Buffer<R>,
         arrangement: Arrangement,
-        columns: &mut Columns,
         is_whole: bool,
-    ) -> Result<(), Error> {
+    ) -> Result<Rows, Error> {
+        let mut rows = Rows::default();
         let lines = |data: &[u8]| memchr::memchr_iter(b'\n', data).count() as u64;
         let (mut line, mut brackets, mut chosen) = (1, Brackets::default(), vec![]);
         loop {
             let (from, to) = match json::next(text.data(), text.has_ended && is_whole, arrangement) {
                 Next::Value(from, to) => (from, to),
                 Next::End => {
-                    return brackets.pass(text.data(), true).map_err(|cause| self.error(line, cause));
+                    brackets.pass(text.data(), true).map_err(|cause| self.error(line, cause))?;
+                    return Ok(rows);
                 }
-                Next::Incomplete if text.has_ended => return Ok(()),
+                Next::Incomplete if text.has_ended => return Ok(rows),
                 Next::Incomplete => {
                     text.fill().map_err(|error| self.error(None, error))?;
                     continue;
@@ -375,23 +373,32 @@ impl Sniffer<'_> {
                 self.error(at, json::cause(&error))
             })?;
             for (name, value) in &members {
-                let at = columns.position(name);
+                let at = rows.columns.position(name);
                 if at == chosen.len() {
                     chosen.push(self.chosen(declared::type_of(self.options, name)));
                 }
                 if let Some(chosen) = &mut chosen[at] {
                     chosen.check(value, Column::push_json).map_err(|cause| self.error(line, cause))?;
                 }
-                let added = columns.add_json(at, value, self.witness(value, Some(line)));
+                let added = rows.columns.add_json(at, value, self.witness(value, Some(line)));
                 added.map_err(|error| self.error(line, error))?;
+                if let Ok(number) = value.parse() {
+                    rows.totals.add_number(at, number);
+                }
             }
+            let label = totals::json_label(&members);
+            if self.depth == Depth::Sample && totals::is_label(&label) {
+                return Err(self.error(line, totals::UNCHECKED));
+            }
+            let is_labelled = !matches!(members.first(), Some((_, "null" | "\"\"")));
+            rows.totals.end_row(line, &label, is_labelled);
             line += lines(object.as_bytes());
             text.consume(to);
         }
     }
 }
 
-/// What has been inferred from the rows of a CSV file so far.
+/// What has been inferred from the rows of a file so far.
 #[derive(Default)]
 struct Rows {
     columns: Columns,

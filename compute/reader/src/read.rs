@@ -329,6 +329,9 @@ fn push_object(
     columns: &mut [(usize, Column)],
 ) -> Result<(), String> {
     let members = json::members(object).map_err(|error| json::cause(&error))?;
+    if !layout.is_complete && totals::is_label(&totals::json_label(&members)) {
+        return Err(totals::UNCHECKED.into());
+    }
     // The object's value for each column of the table, or `None` if the object lacks that field.
     let mut values = vec![None; layout.columns.len()];
     for (at, (name, value)) in members.iter().enumerate() {

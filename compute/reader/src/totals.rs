@@ -1,6 +1,9 @@
 //! Finds rows that hold the sum of the rows above them, as spreadsheets have at their end. A query would add
 //! such a row to the others.
 
+use std::borrow::Cow;
+
+use crate::json::{Members, Token};
 use crate::layout::quoted;
 
 /// The labels of such rows. A spreadsheet writes them in its user's language.
@@ -37,11 +40,19 @@ pub const UNCHECKED: &str = "a row may hold a total";
 const TOLERANCE: f64 = 1e-3;
 
 /// Returns a record's label: its first value that is neither empty nor begins with a digit.
-pub fn label<'a>(values: impl IntoIterator<Item = &'a str>) -> &'a str {
+pub fn label<T: AsRef<str> + Default>(values: impl IntoIterator<Item = T>) -> T {
     values
         .into_iter()
-        .find(|value| value.starts_with(|first: char| !first.is_ascii_digit()))
+        .find(|value| value.as_ref().starts_with(|first: char| !first.is_ascii_digit()))
         .unwrap_or_default()
+}
+
+/// Returns the label of a JSON object.
+pub fn json_label<'a>(members: &Members<'a>) -> Cow<'a, str> {
+    label(members.iter().filter_map(|(_, value)| match Token::of(value) {
+        Token::Text(text) => Some(text),
+        _ => None,
+    }))
 }
 
 /// Returns true if a label is one of those for totals, and nothing else.

@@ -44,3 +44,13 @@ fn a_total_beyond_the_sample_is_named() {
         assert_eq!(shell.warned(file, SUM, "line 60002 (\"Total\")"), "s\n240000\n");
     }
 }
+
+#[test]
+fn a_total_in_json_is_named() {
+    let row = |item: &str, amount: u32| format!("{{\"item\":{item},\"amount\":{amount}}}\n");
+    for (count, label) in [(2, "\"Total\""), (2, "null"), (2, r#""\u5408\u8a08""#), (60_000, "\"Total\"")] {
+        let rows = row("\"some text to fill the sample\"", 2).repeat(count as usize) + &row(label, 2 * count);
+        Shell::new(&[("a.json", &rows)]).warned("a.json", SUM, &format!("a.json: line {} ", count + 1));
+    }
+    Shell::new(&[("a.json", &(row("\"BP\"", 20) + &row("\"Total\"", 25)))]).answer("a.json", SUM);
+}
