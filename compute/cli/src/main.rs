@@ -18,6 +18,11 @@ use quorate_cluster::{Command, Error, Jobs, RunTarget};
 use crate::examples::Example;
 use crate::print::Format;
 
+/// The C library's allocator returns the buffers of each batch to the kernel, which must then clear them
+/// again.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Run SQL, MapReduce and other jobs over files, on this machine or on a cluster
 #[derive(Parser)]
 #[command(name = "quorate-compute", version)]

@@ -1,14 +1,16 @@
 //! Accepts connections, and keeps their number within the descriptors of the process.
 //!
-//! At the limit, a new connection replaces the least recently used one of the user with the most. All that
-//! have not logged in count as one. The server keeps no state about a client, so its driver merely connects
-//! again.
+//! At the limit, a new connection replaces the least recently used one of the user with the most, if possible
+//! one without an open answer. All that have not logged in count as one. The server keeps no state about a
+//! client, so its driver merely connects again.
+//!
+//! Closing a connection is also the only way to free what HTTP/2 has buffered of an answer that is not read.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::{Shutdown, SocketAddr};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -19,7 +21,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
+use crate::open_answer::OpenAnswer;
+
 const MAX_CONNECTIONS: u64 = 1024;
+/// The limit for the unread answers of queries that have ended. `--max-queries` bounds those of the others.
+const MAX_UNREAD_BYTES: usize = 256 << 20;
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
 
 struct Entry {
@@ -28,6 +34,22 @@ struct Entry {
     /// When it was accepted, or has last had a call of its user.
     used: Instant,
     user: Option<String>,
+    answers: Vec<Weak<OpenAnswer>>,
+}
+
+impl Entry {
+    fn answers(&self) -> impl Iterator<Item = Arc<OpenAnswer>> {
+        self.answers.iter().filter_map(Weak::upgrade)
+    }
+
+    fn unread(&self) -> impl Iterator<Item = (usize, Instant)> {
+        self.answers().filter_map(|answer| answer.unread.get().copied())
+    }
+
+    fn close(self) {
+        // If this fails, the connection has ended already.
+        let _ = self.socket.shutdown(Shutdown::Both);
+    }
 }
 
 #[derive(Default)]
@@ -60,17 +82,42 @@ impl Connections {
         }
     }
 
+    pub fn open_answer(&self, peer: Option<SocketAddr>) -> Arc<OpenAnswer> {
+        let answer = Arc::default();
+        let mut entries = self.0.lock();
+        if let Some(entry) = peer.and_then(|peer| entries.get_mut(&peer)) {
+            entry.answers.retain(|answer| answer.strong_count() > 0);
+            entry.answers.push(Arc::downgrade(&answer));
+        }
+        answer
+    }
+
+    /// Notes that an answer's query has ended. Beyond the limit, closes the connections that have left the
+    /// most bytes unread for the longest time.
+    pub fn note_end(&self, answer: &OpenAnswer, unread_bytes: usize) {
+        answer.unread.get_or_init(|| (unread_bytes, Instant::now()));
+        let neglect = |entry: &Entry| -> u128 {
+            entry.unread().map(|(bytes, since)| bytes as u128 * since.elapsed().as_micros()).sum()
+        };
+        let mut entries = self.0.lock();
+        while entries.values().flat_map(Entry::unread).map(|(bytes, _)| bytes).sum::<usize>()
+            > MAX_UNREAD_BYTES
+        {
+            let worst = entries.iter().max_by_key(|(_, entry)| neglect(entry)).map(|(peer, _)| *peer);
+            worst.and_then(|peer| entries.remove(&peer)).into_iter().for_each(Entry::close);
+        }
+    }
+
     fn add(self: &Arc<Self>, socket: TcpStream, peer: SocketAddr, limit: usize) -> io::Result<Connection> {
         socket.set_nodelay(true)?;
         let socket = socket.into_std()?;
-        let entry = Entry { socket: socket.try_clone()?, used: Instant::now(), user: None };
+        let entry = Entry { socket: socket.try_clone()?, used: Instant::now(), user: None, answers: vec![] };
         let socket = TcpStream::from_std(socket)?;
         let mut entries = self.0.lock();
         if entries.len() >= limit
             && let Some(replaced) = to_replace(&entries).and_then(|peer| entries.remove(&peer))
         {
-            // If this fails, the connection has ended already.
-            let _ = replaced.socket.shutdown(Shutdown::Both);
+            replaced.close();
         }
         entries.insert(peer, entry);
         Ok(Connection { socket, peer, all: self.clone() })
@@ -80,10 +127,10 @@ impl Connections {
 fn to_replace(entries: &HashMap<SocketAddr, Entry>) -> Option<SocketAddr> {
     let mut by_user = BTreeMap::<_, Vec<_>>::new();
     for (peer, entry) in entries {
-        by_user.entry(&entry.user).or_default().push((entry.used, *peer));
+        by_user.entry(&entry.user).or_default().push((entry.answers().next().is_some(), entry.used, *peer));
     }
     let most = by_user.into_values().rev().max_by_key(Vec::len)?;
-    most.into_iter().min().map(|(_, peer)| peer)
+    most.into_iter().min().map(|(.., peer)| peer)
 }
 
 pub struct Connection {

@@ -18,6 +18,7 @@ mod connections;
 mod logins;
 mod messages;
 mod metadata;
+mod open_answer;
 mod server;
 mod service;
 mod turns;

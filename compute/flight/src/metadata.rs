@@ -9,14 +9,23 @@ use arrow_flight::sql::{
     CommandGetCatalogs, CommandGetDbSchemas, CommandGetSqlInfo, CommandGetTableTypes, CommandGetTables,
     SqlInfo, SqlSupportedTransaction,
 };
+use prost::Message;
 use tonic::{Code, Status};
 
-use crate::workers::Workers;
+use crate::workers::{Client, Workers};
 
 /// The catalog and the schema in which DataFusion keeps tables.
 const CATALOG: &str = "datafusion";
 const SCHEMA: &str = "public";
 const TABLE_TYPE: &str = "TABLE";
+
+/// Refuses long filters. The server evaluates them itself, and a pattern becomes a regular expression.
+fn check_length(command: &impl Message) -> Result<(), Status> {
+    match command.encoded_len() {
+        ..=1024 => Ok(()),
+        _ => Err(Status::invalid_argument("the patterns and filters of a listing may have 1 KiB")),
+    }
+}
 
 pub fn catalogs(command: CommandGetCatalogs) -> Result<RecordBatch, Status> {
     let mut rows = command.into_builder();
@@ -25,6 +34,7 @@ pub fn catalogs(command: CommandGetCatalogs) -> Result<RecordBatch, Status> {
 }
 
 pub fn schemas(command: CommandGetDbSchemas) -> Result<RecordBatch, Status> {
+    check_length(&command)?;
     let mut rows = command.into_builder();
     rows.append(CATALOG, SCHEMA);
     Ok(rows.build()?)
@@ -41,8 +51,9 @@ pub async fn tables(
     command: CommandGetTables,
     names: &[String],
     workers: &Arc<Workers>,
-    client: &str,
+    client: &Client,
 ) -> Result<RecordBatch, Status> {
+    check_length(&command)?;
     let mut rows = command.clone().into_builder();
     for name in names {
         let mut alone = command.clone().into_builder();
@@ -62,13 +73,14 @@ pub async fn tables(
     Ok(rows.build()?)
 }
 
-pub async fn table_schema(workers: &Arc<Workers>, client: &str, name: &str) -> Result<Schema, Status> {
+pub async fn table_schema(workers: &Arc<Workers>, client: &Client, name: &str) -> Result<Schema, Status> {
     let [answer, _] =
         workers.prepare(client, format!("SELECT * FROM \"{}\"", name.replace('"', "\"\""))).await?;
     Schema::try_from(&answer).map_err(|error| Status::internal(error.to_string()))
 }
 
 pub fn sql_info(command: CommandGetSqlInfo) -> Result<RecordBatch, Status> {
+    check_length(&command)?;
     let mut facts = SqlInfoDataBuilder::new();
     facts.append(SqlInfo::FlightSqlServerName, "quorate-compute");
     facts.append(SqlInfo::FlightSqlServerVersion, env!("CARGO_PKG_VERSION"));

@@ -12,12 +12,13 @@ use clap::Args;
 use tokio::net::{TcpListener, lookup_host};
 use tonic::Request;
 use tonic::transport::{Identity, Server, ServerTlsConfig};
+use tower::util::MapResponseLayer;
 
 use crate::connections::Connections;
 use crate::logins::Logins;
-use crate::metadata;
 use crate::service::Service;
-use crate::workers::Workers;
+use crate::workers::{Client, Workers};
+use crate::{metadata, open_answer};
 
 /// A client that answers no ping within the second time has gone, and its queries end.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
@@ -99,14 +100,16 @@ pub async fn serve(options: &Options, tables: Vec<String>, worker: Vec<OsString>
     }
     let listener = options.bind().await?;
     let timeout = Duration::from_secs(options.query_timeout.into());
-    let workers = Arc::new(Workers::new(worker, options.max_queries.into(), timeout));
+    let connections = Arc::new(Connections::default());
+    let workers = Arc::new(Workers::new(worker, options.max_queries.into(), timeout, connections.clone()));
     for table in &tables {
-        metadata::table_schema(&workers, "", table).await.map_err(|status| status.message().to_owned())?;
+        metadata::table_schema(&workers, &Client::default(), table)
+            .await
+            .map_err(|status| status.message().to_owned())?;
     }
     let address = listener.local_addr().map_err(|error| error.to_string())?;
     println!("Flight SQL is served at {scheme}://{address}");
     let service = Service { workers, logins: logins.clone(), tables };
-    let connections = Arc::new(Connections::default());
     let incoming = connections.clone().accept(listener);
     let admit = move |request: Request<()>| {
         let user = logins.user(request.metadata())?;
@@ -114,6 +117,7 @@ pub async fn serve(options: &Options, tables: Vec<String>, worker: Vec<OsString>
         Ok(request)
     };
     let served = server
+        .layer(MapResponseLayer::new(open_answer::attach))
         .add_service(FlightServiceServer::with_interceptor(service, admit))
         .serve_with_incoming(incoming);
     served.await.map_err(|error| root_cause(&error))

@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::logins::Logins;
 use crate::messages::{LONG_PARAMETERS, MAX_PARAMETER_BYTES, Query};
 use crate::metadata;
-use crate::workers::{Answer, Workers};
+use crate::workers::{Answer, Client, Workers};
 
 type Info = Result<Response<FlightInfo>, Status>;
 type Rows = Result<Response<Answer>, Status>;
@@ -97,12 +97,13 @@ async fn parameters(request: Upload) -> Result<Vec<FlightData>, Status> {
 }
 
 impl Service {
-    /// Returns who shares one part of the server: a user, or without logins a connection.
-    fn client<T>(&self, request: &Request<T>) -> Result<String, Status> {
-        Ok(match self.logins.user(request.metadata())? {
-            user if user.is_empty() => request.remote_addr().map(|it| it.to_string()).unwrap_or_default(),
+    fn client<T>(&self, request: &Request<T>) -> Result<Client, Status> {
+        let peer = request.remote_addr();
+        let name = match self.logins.user(request.metadata())? {
+            user if user.is_empty() => peer.map(|it| it.to_string()).unwrap_or_default(),
             user => user,
-        })
+        };
+        Ok(Client { name, peer })
     }
 }
 
@@ -140,7 +141,7 @@ impl FlightSqlService for Service {
     }
 
     async fn do_get_statement(&self, ticket: TicketStatementQuery, request: Request<Ticket>) -> Rows {
-        Ok(Response::new(self.workers.run(&self.client(&request)?, query(ticket.statement_handle)?)))
+        Ok(self.workers.run(&self.client(&request)?, query(ticket.statement_handle)?))
     }
 
     async fn do_action_create_prepared_statement(

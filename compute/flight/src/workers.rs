@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::net::SocketAddr;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +17,9 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Response, Status};
 
+use crate::connections::Connections;
 use crate::messages::{Query, Reply, framed};
 use crate::turns::Turns;
 use crate::worker::CLEAN_UP_TIMEOUT;
@@ -30,54 +32,81 @@ const MAX_ERROR_CHARS: usize = 600;
 
 pub type Answer = BoxStream<'static, Result<FlightData, Status>>;
 
+#[derive(Clone, Default)]
+pub struct Client {
+    /// Who shares one part of the server: a user, or without logins a connection.
+    pub name: String,
+    pub peer: Option<SocketAddr>,
+}
+
+/// The sending end of an [`Answer`].
+struct Output {
+    parts: mpsc::Sender<FlightData>,
+    /// The sizes of the last three parts, which may be in the channel, in hyper's buffer and in that of h2.
+    last_bytes: [usize; 3],
+}
+
 pub struct Workers {
     /// The program and its arguments.
     command: Vec<OsString>,
     turns: Turns,
+    connections: Arc<Connections>,
     /// The time after which a query is ended.
     timeout: Duration,
 }
 
 impl Workers {
-    pub fn new(command: Vec<OsString>, max_queries: usize, timeout: Duration) -> Self {
-        Workers { command, turns: Turns::new(max_queries), timeout }
+    pub fn new(
+        command: Vec<OsString>,
+        max_queries: usize,
+        timeout: Duration,
+        connections: Arc<Connections>,
+    ) -> Self {
+        Workers { command, turns: Turns::new(max_queries), connections, timeout }
     }
 
     /// Runs a query until it ends, or until its answer is dropped.
-    pub fn run(self: &Arc<Self>, client: &str, query: Query) -> Answer {
-        let (out, parts) = mpsc::channel(1);
+    pub fn run(self: &Arc<Self>, client: &Client, query: Query) -> Response<Answer> {
+        let (sender, parts) = mpsc::channel(1);
+        let open = self.connections.open_answer(client.peer);
+        let answer = Arc::downgrade(&open);
         let workers = self.clone();
-        let client = client.to_owned();
-        let ended = tokio::spawn(async move { workers.supervise(&client, &query, out).await });
+        let name = client.name.clone();
+        let ended = tokio::spawn(async move {
+            let mut out = Output { parts: sender, last_bytes: [0; 3] };
+            let outcome = workers.supervise(&name, &query, &mut out).await;
+            if let Some(answer) = answer.upgrade() {
+                workers.connections.note_end(&answer, out.last_bytes.iter().sum());
+            }
+            outcome
+        });
         // The outcome has a way of its own, so that it reaches a client whose queue is full.
         let failure = stream::once(ended).filter_map(|ended| async {
             ended.unwrap_or_else(|error| Err(Status::internal(error.to_string()))).err().map(Err)
         });
-        ReceiverStream::new(parts).map(Ok).chain(failure).boxed()
+        let mut response = Response::new(ReceiverStream::new(parts).map(Ok).chain(failure).boxed());
+        response.extensions_mut().insert(open);
+        response
     }
 
     /// Plans a query, and returns the schemas of its answer and of its parameters.
-    pub async fn prepare(self: &Arc<Self>, client: &str, text: String) -> Result<[FlightData; 2], Status> {
+    pub async fn prepare(self: &Arc<Self>, client: &Client, text: String) -> Result<[FlightData; 2], Status> {
         let query = Query { text, parameters: vec![], is_prepared_only: true };
-        let schemas: Vec<FlightData> = self.run(client, query).try_collect().await?;
+        let schemas: Vec<FlightData> = self.run(client, query).get_mut().try_collect().await?;
         schemas.try_into().map_err(|_| Status::internal("the query's process has sent no schemas"))
     }
 
-    async fn supervise(
-        &self,
-        client: &str,
-        query: &Query,
-        out: mpsc::Sender<FlightData>,
-    ) -> Result<(), Status> {
+    async fn supervise(&self, client: &str, query: &Query, out: &mut Output) -> Result<(), Status> {
+        let parts = out.parts.clone();
         let _turn = tokio::select! {
             turn = self.turns.take(client) => turn?,
-            () = out.closed() => return Ok(()),
+            () = parts.closed() => return Ok(()),
         };
         let mut child =
             self.spawn().map_err(|error| Status::unavailable(format!("cannot start the query: {error}")))?;
         let relayed = tokio::select! {
-            relayed = self.relay(query, &mut child, &out) => relayed,
-            () = out.closed() => Ok(()),
+            relayed = self.relay(query, &mut child, out) => relayed,
+            () = parts.closed() => Ok(()),
             () = sleep(self.timeout) => Err(Status::deadline_exceeded("the query has run longer than --query-timeout allows")),
         };
         // Closing its input tells a worker that still runs to clean up and exit.
@@ -99,6 +128,9 @@ impl Workers {
             .args(arguments)
             // A process that runs out of memory while it prints a backtrace hangs.
             .env("RUST_BACKTRACE", "0")
+            // What the allocator reserves counts against the worker's limit. By default that is 1 GiB at a
+            // time.
+            .env("MIMALLOC_ARENA_RESERVE", "64MiB")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
@@ -106,12 +138,7 @@ impl Workers {
     }
 
     /// Passes replies on until the worker's output ends. Its exit status tells whether they were complete.
-    async fn relay(
-        &self,
-        query: &Query,
-        child: &mut Child,
-        out: &mpsc::Sender<FlightData>,
-    ) -> Result<(), Status> {
+    async fn relay(&self, query: &Query, child: &mut Child, out: &mut Output) -> Result<(), Status> {
         let (Some(input), Some(output)) = (&mut child.stdin, &mut child.stdout) else { return Ok(()) };
         if input.write_all(&framed(query)).await.is_err() {
             return Ok(());
@@ -129,7 +156,7 @@ impl Workers {
                 )));
             };
             tokio::select! {
-                _ = out.send(data) => {}
+                _ = out.parts.send(data) => out.last_bytes = [out.last_bytes[1], out.last_bytes[2], length as usize],
                 () = self.stalled() => {
                     return Err(Status::aborted("the answer was not read while other queries waited: run the query again"));
                 }

@@ -42,6 +42,11 @@ def field(number, data):
     return bytes([number << 3 | 2, len(data)]) + data
 
 
+def ticket(query):
+    kind = field(1, b"type.googleapis.com/arrow.flight.protocol.sql.TicketStatementQuery")
+    return flight.Ticket(kind + field(2, field(1, field(1, query.encode()))))
+
+
 class Serve(Case):
     def setUp(self):
         super().setUp()
@@ -170,16 +175,32 @@ class Serve(Case):
     def test_one_client_leaves_room_for_another(self):
         server, url = self.visits("--max-queries=2")
         greedy = flight.connect(url)
-        query = field(1, f"SELECT sum(value % 7) FROM ({ENDLESS})".encode())
-        ticket = field(1, b"type.googleapis.com/arrow.flight.protocol.sql.TicketStatementQuery") + field(2, field(1, query))
         with concurrent.futures.ThreadPoolExecutor() as pool:
             for _ in range(2):
-                pool.submit(greedy.do_get, flight.Ticket(ticket))
+                pool.submit(greedy.do_get, ticket(f"SELECT sum(value % 7) FROM ({ENDLESS})"))
             try:
                 until(lambda: workers(server), "the first query", SECONDS)
                 self.assertEqual(self.fetch(self.connect(url), COUNT), [(3,)])
             finally:
                 self.end_group(server)
+
+    def test_unread_answers_are_bounded(self):
+        server, url = self.visits()
+        other = self.begin(url, "SELECT value FROM generate_series(1, 3000000)")
+        careless, unread = flight.connect(url), []
+        for _ in range(6):
+            with contextlib.suppress(flight.FlightError):
+                unread.append(careless.do_get(ticket("SELECT repeat('x', 60000000)")))
+            until(lambda: len(workers(server)) <= 1, "the end of the query", SECONDS)
+        with self.assertRaises(flight.FlightError):
+            unread[0].read_all()
+        self.assertEqual(other.fetchall()[-1], (3_000_000,))
+
+    def test_a_long_pattern_is_refused(self):
+        connection = self.connect(self.visits()[1])
+        for name in "table_name_filter", "db_schema_filter":
+            with self.subTest(name), self.assertRaisesRegex(Exception, "may have 1 KiB"):
+                connection.adbc_get_objects(**{name: "%_" * 1000}).read_all()
 
     def test_limits_of_a_query(self):
         connection = self.connect(self.visits("--memory=64", "--query-timeout=10")[1])
@@ -205,13 +226,23 @@ class Serve(Case):
             writer.done_writing()
             self.assertLess(len(reader.read()), 10_000)
 
-    def test_idle_connections_without_a_login_take_no_room(self):
-        flags, limits = self.secure(), resource.getrlimit(resource.RLIMIT_NOFILE)
+    def with_few_descriptors(self, *flags):
+        limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (128, limits[1]))
         try:
-            _, url = self.visits(*flags)
+            return self.visits(*flags)[1]
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+    def test_idle_connections_end_no_query(self):
+        url = self.with_few_descriptors()
+        cursor = self.begin(url, "SELECT value FROM generate_series(1, 20000000)")
+        for _ in range(40):
+            self.connect(url).adbc_get_table_types()
+        self.assertEqual(cursor.fetch_arrow_table().column(0)[-1].as_py(), 20_000_000)
+
+    def test_idle_connections_without_a_login_take_no_room(self):
+        url = self.with_few_descriptors(*self.secure())
         login = {"username": "ada", "password": PASSWORD, DatabaseOptions.TLS_ROOT_CERTS.value: (self.folder / "cert").read_text()}
         cursor = self.connect(url, **login).cursor()
         self.addCleanup(cursor.close)
