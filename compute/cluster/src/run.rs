@@ -84,6 +84,8 @@ pub fn ballista(config: SessionConfig) -> SessionConfig {
         .set_bool("ballista.planner.adaptive.enabled", false)
         // A dynamic filter that a join computes would not reach the scans in other processes.
         .set_bool("datafusion.optimizer.enable_dynamic_filter_pushdown", false)
+        // The driver has chosen which joins broadcast a side. Ballista would refuse `NOT IN` above this size.
+        .set_usize("ballista.optimizer.broadcast_join_threshold_bytes", usize::MAX)
         .set_usize("ballista.client.grpc_max_message_size", MESSAGE_BYTES)
 }
 

@@ -11,7 +11,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::error::DataFusionError;
 use datafusion::execution::disk_manager::DiskManagerBuilder;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
-use datafusion::execution::{FunctionRegistry, TaskContext};
+use datafusion::execution::{FunctionRegistry, SessionStateBuilder, TaskContext};
 use datafusion::physical_plan::displayable;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::StreamExt;
@@ -26,8 +26,8 @@ use crate::error::Error;
 use crate::job::Job;
 use crate::memory::Memory;
 use crate::node::{Node, Planner};
+use crate::optimizer::{self, PlanJoins, is_hash_join_too_large};
 use crate::remote::{Cluster, Remote, run};
-use crate::semi_join::PushDownSemiJoin;
 use crate::source::external;
 use crate::source::inputs::Inputs;
 use crate::source::ordering::OrderedText;
@@ -84,6 +84,9 @@ pub fn configuration(settings: &Settings) -> SessionConfig {
         .with_batch_size(batch_rows)
         .with_sort_spill_reservation_bytes(for_merging)
         .with_information_schema(true)
+        // No scan of ours uses such a filter, and DataFusion confuses columns of one name as it passes it
+        // down.
+        .set_bool("datafusion.optimizer.enable_join_dynamic_filter_pushdown", false)
         // The limit below makes a shuffle spill each record batch to a file of its own. With several batches
         // in a file, the shuffle's readers can hang: https://github.com/apache/datafusion/issues/24883
         .set_usize("datafusion.execution.max_spill_file_size_bytes", 1)
@@ -109,6 +112,7 @@ pub struct Engine {
     /// The job to which this engine's datasets belong. It numbers their stages.
     pub job: Job,
     pub inputs: Arc<Inputs>,
+    joins: Arc<PlanJoins>,
     counters: Mutex<BTreeMap<String, u64>>,
     /// Sending on this channel cancels all running actions.
     cancel: watch::Sender<()>,
@@ -118,6 +122,7 @@ impl Engine {
     pub fn new(settings: &Settings, job: Job, cluster: Option<Arc<dyn Cluster>>) -> Self {
         let mut config = configuration(settings);
         let warnings = Arc::new(Warnings::new(cluster.is_none() && !job.is_replay()));
+        let joins = Arc::new(PlanJoins::new(cluster.is_some()));
         if let Some(cluster) = cluster {
             config = cluster.configure(config).with_extension(Arc::new(Remote(cluster)));
         }
@@ -135,13 +140,15 @@ impl Engine {
             (_, Err(error)) => Some(Error::Context(error.strip_backtrace())),
             _ => None,
         };
-        let mut session = SessionContext::new_with_config_rt(config, environment.unwrap_or_default());
+        let state = SessionStateBuilder::new_with_default_features()
+            .with_config(config)
+            .with_runtime_env(environment.unwrap_or_default());
+        let mut session = SessionContext::new_with_state(optimizer::install(state, joins.clone()).build());
         // Registering a planner cannot fail.
         let _ = session.register_expr_planner(Arc::new(Decimals));
         SessionContext::register_udaf(&session, sum());
         session.add_analyzer_rule(Arc::new(Arithmetic));
         session.add_analyzer_rule(Arc::new(OrderedText(warnings)));
-        session.add_optimizer_rule(Arc::new(PushDownSemiJoin));
         external::install(&session);
         Engine {
             runtime: runtime.ok(),
@@ -149,21 +156,27 @@ impl Engine {
             failure,
             job,
             inputs,
+            joins,
             counters: Mutex::default(),
             cancel: watch::Sender::default(),
         }
     }
 
     /// Runs an action. If it fails on a value that does not fit the type inferred from a sample, infers the
-    /// types again from all values, and repeats the action.
+    /// types again from all values, and repeats the action. If a hash join exceeds the memory limit, repeats
+    /// the action with joins that spill.
     pub fn run<R: Send + 'static>(&self, action: impl Fn() -> Result<R, Error>) -> Result<R, Error> {
         self.inputs.begin_action();
+        let mut without_hash_joins = None;
         loop {
             let mismatches = self.inputs.mismatches();
             match action() {
                 Err(_) if self.inputs.mismatches() > mismatches => {
                     let inputs = self.inputs.clone();
                     self.wait(|_| async move { Ok(inputs.refresh().await?) })?;
+                }
+                Err(error) if is_hash_join_too_large(&error) && without_hash_joins.is_none() => {
+                    without_hash_joins = Some(self.joins.without_hash_joins());
                 }
                 done => return done,
             }

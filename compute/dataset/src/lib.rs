@@ -32,7 +32,7 @@
 //! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | a dataset's graph and its physical plan |
 //! | `engine`, `memory`, `spill` | threads, their shared memory limit, and files for data that exceeds it |
 //! | `sum`, `checked`, `decimals`, `extreme` | replacements for SQL arithmetic that DataFusion gets wrong |
-//! | `semi_join` | a rule that DataFusion's optimizer lacks |
+//! | `optimizer` | the order of a query's joins, and their algorithms |
 //! | [`cluster`], `remote`, `job`, `attempt`, `report`, `stored` | support for running on a cluster |
 //! | `step`, `error`, `warnings` | errors with their location, and warnings about skipped input |
 
@@ -60,6 +60,7 @@ mod line;
 mod mapreduce;
 mod memory;
 mod node;
+mod optimizer;
 mod output;
 mod pipe;
 mod plan;
@@ -67,7 +68,6 @@ mod remote;
 mod report;
 mod route;
 mod row;
-mod semi_join;
 mod sort;
 mod sort_lines;
 mod source;

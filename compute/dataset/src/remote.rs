@@ -5,10 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::JoinType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
-use datafusion::physical_plan::collect_partitioned;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::{collect_partitioned, replace_children_if_necessary};
 use datafusion::prelude::SessionConfig;
 use futures::future::BoxFuture;
 
@@ -58,11 +62,15 @@ pub async fn run(plan: Plan, context: &Arc<TaskContext>) -> Result<Output> {
 }
 
 /// Prepares a plan for the cluster. Unwraps each `DatasetExec`, which hides a dataset's plan from the
-/// optimizer, and numbers the stages from 1. A stage that is in the plan twice gets two numbers.
+/// optimizer, keeps some joins in one task, and numbers the stages from 1. A stage that is in the plan twice
+/// gets two numbers.
 fn prepare(plan: Plan, last: &mut usize) -> Result<Plan> {
     let plan = plan.transform_up(|node| {
         if let Some(dataset) = node.downcast_ref::<DatasetExec>() {
             return Ok(Transformed::yes(prepare(dataset.0.clone(), last)?));
+        }
+        if yields_left_rows_at_end(&node) {
+            return in_one_task(node).map(Transformed::yes);
         }
         let Some(stage) = node.downcast_ref::<StageExec>() else { return Ok(Transformed::no(node)) };
         *last += 1;
@@ -70,4 +78,22 @@ fn prepare(plan: Plan, last: &mut usize) -> Result<Plan> {
         Ok(Transformed::yes(stage.with_setting(setting)))
     });
     Ok(plan?.data)
+}
+
+/// Returns true for a join whose partitions share its left side, and yield rows of that side when all of them
+/// have ended. Tasks in different processes would each yield those rows.
+fn yields_left_rows_at_end(node: &Plan) -> bool {
+    use JoinType::{Full, Left, LeftAnti, LeftMark, LeftSemi};
+    let loop_type = node.downcast_ref::<NestedLoopJoinExec>().map(NestedLoopJoinExec::join_type);
+    matches!(loop_type, Some(Left | LeftSemi | LeftAnti | LeftMark | Full))
+        || node.downcast_ref::<HashJoinExec>().is_some_and(|join| join.null_aware)
+}
+
+/// Merges the partitions of a join's right side. Ballista would remove a mere `CoalescePartitionsExec`, but a
+/// limit needs it.
+fn in_one_task(join: Plan) -> Result<Plan> {
+    let mut inputs: Vec<Plan> = join.children().into_iter().cloned().collect();
+    let merged = inputs.pop().map(|right| Arc::new(CoalescePartitionsExec::new(right)));
+    inputs.extend(merged.map(|right| Arc::new(GlobalLimitExec::new(right, 0, None)) as Plan));
+    replace_children_if_necessary(join, inputs)
 }

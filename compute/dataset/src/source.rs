@@ -16,6 +16,7 @@ pub mod prune;
 pub mod query;
 pub mod scan;
 pub mod scan_codec;
+mod set_operations;
 pub mod statement;
 pub mod stores;
 pub mod table;

@@ -86,7 +86,13 @@ fn a_query_that_takes_dates_for_text_gets_their_text() {
     ] {
         assert_eq!(shell.answer("a.csv", query), format!("x\n{answer}\n"), "{query}");
     }
-    for rest in ["ORDER BY day", "AND day = '2026-11-23'", "AND day IN ('2026-11-23', '2026-02-01')"] {
+    for rest in [
+        "ORDER BY day",
+        "AND day = '2026-11-23'",
+        "AND day IN ('2026-11-23', '2026-02-01')",
+        "QUALIFY lag(day) OVER () > '01.02.2026'",
+        "AND EXISTS (SELECT 1 FROM t u WHERE u.name = t.name AND t.day > '01.02.2026')",
+    ] {
         shell.warned("a.csv", &format!("SELECT 1 FROM t WHERE day LIKE '%2026' {rest}"), "in day as text");
     }
 }
@@ -105,6 +111,11 @@ fn literals_may_be_written_as_the_file_writes_dates() {
         "nullif(d, '31.12.2025') IS NOT NULL",
         "CASE d WHEN '02.03.2026' THEN true END",
         "s >= '2026/01/01'",
+        "d + INTERVAL '1 day' > '01.02.2026'",
+        "greatest(d, e) > '01.02.2026'",
+        "EXISTS (SELECT 1 FROM t u WHERE u.s = t.s AND t.d > '01.02.2026')",
+        "true GROUP BY d HAVING max(d) > '01.02.2026'",
+        "true QUALIFY lag(d) OVER (ORDER BY s) < '01.02.2026'",
         // Only the column that is used as text becomes text.
         "d > '2026-01-01' AND e LIKE '%2026'",
     ] {
@@ -124,4 +135,22 @@ fn dates_are_matched_with_ambiguous_ones_by_their_text() {
         let said = shell.sql("a.csv", &format!("SELECT count(*) AS n FROM ({query})"));
         assert_eq!(said.output, format!("n\n{count}\n"), "{query}: {said:?}");
     }
+}
+
+#[test]
+fn any_of_many_columns_may_be_taken_for_text() {
+    let names = Vec::from_iter((0..12).map(|at| format!("d{at}")));
+    let shell = Shell::new(&[("a.csv", &format!("{}\n{}\n", names.join(","), ["31.12.2025"; 12].join(",")))]);
+    let query = format!("SELECT {}, left(d9, 2) FROM t", names[..9].join(", "));
+    assert!(shell.answer("a.csv", &query).ends_with("2025-12-31,31\n"));
+    let query = format!("SELECT left({}, 2) FROM t", names.join(" || "));
+    assert!(shell.answer("a.csv", &query).ends_with("\n31\n"));
+}
+
+#[test]
+fn a_column_of_the_same_name_in_another_table_keeps_its_dates() {
+    let shell = Shell::new(&[("t.csv", "d\n31.12.2025\n"), ("u.csv", "d\n20.12.2025\n13.01.2026\n")]);
+    let query = "SELECT max(u.d), min(substr(t.d, 7)) FROM t, u";
+    let said = shell.run(&["sql", query, "--format=csv", "--table=t=t.csv", "--table=u=u.csv"]);
+    assert!(said.output.ends_with("\n2026-01-13,2025\n"), "{said:?}");
 }

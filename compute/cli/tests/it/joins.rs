@@ -1,15 +1,20 @@
-//! The order of joins, and the side that each holds in memory.
+//! The order of joins, their algorithms, and the statistics by which those are chosen.
 
+use crate::cluster::Cluster;
 use crate::parquet::of_query;
 use crate::shell::Shell;
 
 const TABLES: [&str; 2] = ["--table=lines=lines.parquet", "--table=orders=orders.parquet"];
 
-fn run(query: &str) -> String {
+fn tables() -> Shell {
     let shell = Shell::new(&[]);
     shell.write("orders.parquet", of_query("SELECT value AS id FROM range(6)"));
     shell.write("lines.parquet", of_query("SELECT value % 7 AS of, value AS n FROM range(60)"));
-    let said = shell.run(&[&["sql", query, "--format=csv"], &TABLES[..]].concat());
+    shell
+}
+
+fn run(query: &str) -> String {
+    let said = tables().run(&[&["sql", query, "--format=csv"], &TABLES[..]].concat());
     assert!(said.is_success, "{said:?}");
     said.output
 }
@@ -24,7 +29,7 @@ fn joins(query: &str) -> (Vec<String>, String) {
 #[test]
 fn a_join_holds_the_side_with_fewer_rows() {
     // The result of a join has no size in bytes, so only an estimate of its rows can decide.
-    let query = "SELECT * FROM lines a JOIN lines b ON a.n = b.n JOIN orders ON id = a.of";
+    let query = "SELECT * FROM lines a JOIN lines b ON a.n = b.n JOIN orders ON id = a.of AND id % 5 = 2";
     assert_eq!(joins(query).1, "id");
 }
 
@@ -41,4 +46,127 @@ fn in_filters_a_table_before_it_is_joined() {
     // This cast fails for the lines that the join drops.
     let failing = "CAST(CASE WHEN of < 6 THEN '1' ELSE 'x' END AS BIGINT)";
     assert_eq!(run(&query(failing)), run("SELECT sum(n) AS s FROM lines WHERE of < 6"));
+}
+
+#[test]
+fn the_smallest_join_comes_first() {
+    let query =
+        "SELECT count(*) FROM lines a, lines b, orders WHERE a.of = b.of AND b.of = id AND id % 5 = 2";
+    let plan = run(&format!("EXPLAIN {query}"));
+    let keys = Vec::from_iter(plan.split("on=[(").skip(1).map(|rest| rest.split('@').next().unwrap()));
+    assert_eq!(keys, ["of", "id"], "{plan}");
+    assert!(run(query).ends_with("\n81\n"));
+}
+
+const ABOVE_AVERAGE: &str = "SELECT n FROM orders JOIN lines ON id = of WHERE CAST(id AS TEXT) IN ('2') \
+    AND n > (SELECT avg(n) FROM lines WHERE of = id)";
+
+#[test]
+fn a_subquery_aggregates_only_the_groups_that_can_match() {
+    let scans = |query: &str| run(&format!("EXPLAIN {query}")).matches("ReadExec: id").count();
+    assert_eq!(scans(ABOVE_AVERAGE), 2);
+    assert_eq!(run(&format!("{ABOVE_AVERAGE} ORDER BY n")), "n\n37\n44\n51\n58\n");
+    // A second scan would draw other rows.
+    assert_eq!(scans(&format!("{ABOVE_AVERAGE} AND id < random() * 9")), 1);
+}
+
+/// Queries whose answers must not depend on the order and the algorithms of their joins.
+fn varied_queries() -> Vec<String> {
+    let mut queries = Vec::from([
+        ABOVE_AVERAGE,
+        "SELECT a.n, b.n AS m, id FROM lines a, lines b, orders WHERE a.of = b.of AND b.n = id AND a.n > b.n + 30",
+        "SELECT count(*) FROM lines a, lines b, lines c WHERE a.n = b.of AND b.n = c.n AND c.of = a.of",
+        // The division fails for the lines that the first join drops.
+        "SELECT a.n FROM lines a JOIN orders ON id = a.of JOIN lines b ON a.n = b.n AND b.of > 2 AND b.of / (6 - a.of) > 1",
+        "SELECT n FROM lines WHERE of NOT IN (SELECT id FROM orders)",
+        "SELECT count(*) FROM lines WHERE of NOT IN (SELECT id FROM orders)",
+        "SELECT of, count(*) FROM lines WHERE n NOT IN (SELECT id FROM orders) GROUP BY of",
+        "SELECT count(*) FROM orders WHERE EXISTS (SELECT 1 FROM lines WHERE n > id + 55)",
+        "SELECT id FROM orders WHERE NOT EXISTS (SELECT 1 FROM lines WHERE n > id + 55)",
+        "SELECT n FROM lines WHERE NOT EXISTS (SELECT 1 FROM orders WHERE id = of AND n > 3)",
+        "SELECT id FROM orders WHERE EXISTS (SELECT 1 FROM lines WHERE id = of AND n > 56 + id % 2)",
+        "SELECT id FROM orders WHERE id = 5 OR EXISTS (SELECT 1 FROM lines WHERE id = of AND n > 56)",
+        "SELECT n FROM lines JOIN orders ON id = of UNION ALL SELECT id FROM orders JOIN lines ON id = n",
+    ]
+    .map(String::from));
+    for kind in ["LEFT", "RIGHT", "FULL"] {
+        queries.push(format!("SELECT id, n FROM lines {kind} JOIN orders ON id = nullif(of, 2) AND n > id"));
+        queries.push(format!("SELECT id, count(*) FROM orders {kind} JOIN lines ON n > id + 55 GROUP BY id"));
+        queries.push(format!(
+            "SELECT id, c FROM (SELECT * FROM orders WHERE CAST(id AS TEXT) = '2') \
+             {kind} JOIN (SELECT of, count(*) AS c FROM lines GROUP BY of) ON id = of"
+        ));
+    }
+    let ordered = |query: String| {
+        let columns = query.split(" FROM ").next().unwrap().split(',').count();
+        format!("{query} ORDER BY {}", ["1", "2", "3"][..columns].join(", "))
+    };
+    queries.into_iter().map(ordered).collect()
+}
+
+const AS_WRITTEN: &str = "SET datafusion.optimizer.join_reordering = false;";
+
+#[test]
+fn answers_do_not_depend_on_the_plan() {
+    for query in varied_queries() {
+        let expected = run(&format!("{AS_WRITTEN} {query}"));
+        assert!(expected.lines().count() > 1, "{query}");
+        for setting in ["", "SET datafusion.optimizer.prefer_hash_join = false;"] {
+            assert_eq!(run(&format!("{setting} {query}")), expected, "{setting} {query}");
+        }
+    }
+}
+
+#[test]
+fn a_cluster_gives_the_same_answers() {
+    let shell = tables();
+    let cluster = Cluster::start(env!("CARGO_BIN_EXE_quorate-compute").into(), 2);
+    let tables = ["lines", "orders"].map(|it| format!("--table={it}={}.parquet", shell.path(it).display()));
+    let on_cluster =
+        |query: &str| cluster.printed(&["sql", query, "--format=csv", "--cluster", &tables[0], &tables[1]]);
+    assert!(on_cluster("EXPLAIN SELECT n FROM lines JOIN orders ON id = of").contains("CollectLeft"));
+    for query in varied_queries() {
+        assert_eq!(on_cluster(&query), run(&format!("{AS_WRITTEN} {query}")), "{query}");
+    }
+}
+
+#[test]
+fn a_join_that_exceeds_the_memory_limit_spills() {
+    let shell = Shell::new(&[]);
+    let count = |join: &str| {
+        let query = format!("SELECT count(*) AS n FROM range(600000) a {join}");
+        let said = shell.run(&["sql", &query, "--format=csv", "--memory=8"]);
+        assert!(said.is_success, "{said:?}");
+        said.output
+    };
+    assert_eq!(count("JOIN range(600000) b ON a.value * 11 = b.value * 22"), "n\n300000\n");
+    assert_eq!(
+        count("WHERE NOT EXISTS (SELECT 1 FROM range(600000) b WHERE a.value * 11 = b.value * 33)"),
+        "n\n400000\n"
+    );
+}
+
+#[test]
+fn set_operations_with_all_count_duplicates() {
+    let side = |values: &str| format!("SELECT * FROM (VALUES {values}) AS t(x)");
+    let left = side("(1), (1), (1), (2), (NULL), (NULL), (3)");
+    let right = side("(1), (1), (2), (2), (NULL)");
+    for (operation, answer) in
+        [("INTERSECT ALL", "0 1 1 2"), ("EXCEPT ALL", "0 1 3"), ("INTERSECT", "0 1 2"), ("EXCEPT", "3")]
+    {
+        let rows = "SELECT coalesce(x, 0) AS x FROM v ORDER BY 1";
+        let said = run(&format!("CREATE VIEW v AS {left} {operation} {right}; {rows}"));
+        assert_eq!(said, format!("x\n{}\n", answer.replace(' ', "\n")), "{operation}");
+    }
+}
+
+#[test]
+fn a_range_that_files_state_in_part_removes_no_sort() {
+    let shell = Shell::new(&[]);
+    // The last row group's bound is beyond the range that is kept for estimates.
+    let values = "(5), (5), (5), (18446744073709551615), (18446744073709551614)";
+    let query = format!("SELECT arrow_cast(u, 'UInt64') AS u FROM (VALUES {values}) AS t(u)");
+    shell.write("a.parquet", of_query(&query));
+    let answer = shell.answer("a.parquet", "SELECT u FROM t WHERE u > 0 ORDER BY u DESC LIMIT 1");
+    assert_eq!(answer, "u\n18446744073709551615\n");
 }

@@ -12,28 +12,50 @@ use quorate_reader::ColumnLayout;
 
 use crate::source::ordering::{is_iso_date, sources};
 
-/// Turns the literals beside such a column into dates, if they are written as its values are.
-pub fn read_literals(plan: LogicalPlan) -> Result<LogicalPlan> {
+/// Returns the subsets of some columns that are worth trying as text: the smallest ones, and then all
+/// columns.
+pub fn choices(columns: usize) -> Vec<Vec<usize>> {
+    const MAX_CHOICES: usize = 255;
+    let mut choices = vec![vec![]];
+    for at in 0..MAX_CHOICES {
+        let Some(smaller) = choices.get(at).cloned() else { break };
+        let further = smaller.last().map_or(0, |last| last + 1)..columns;
+        choices.extend(further.map(|column| [&smaller[..], &[column]].concat()));
+    }
+    let is_cut = choices.len() - 1 > MAX_CHOICES;
+    choices.into_iter().skip(1).take(MAX_CHOICES).chain(is_cut.then(|| (0..columns).collect())).collect()
+}
+
+/// Turns the literals that are used as dates into dates, if they are written as the values of `columns` are.
+pub fn read_literals(plan: LogicalPlan, columns: &[&ColumnLayout]) -> Result<LogicalPlan> {
     let of_node = |node: LogicalPlan| {
         let names = NamePreserver::new(&node);
         node.clone().map_expressions(|expression| {
             let name = names.save(&expression);
-            let read = expression.transform_up(|part| read_operands(&node, part))?;
+            let read = expression.transform_up(|part| read_operands(&node, part, columns))?;
             Ok(read.update_data(|expression| name.restore(expression)))
         })
     };
     plan.transform_up_with_subqueries(of_node).data()
 }
 
-fn read_operands(node: &LogicalPlan, expression: Expr) -> Result<Transformed<Expr>> {
-    let mut columns = vec![];
+fn read_operands(node: &LogicalPlan, expression: Expr, all: &[&ColumnLayout]) -> Result<Transformed<Expr>> {
+    let mut beside = vec![];
     expression.apply_children(|operand| {
-        columns.extend(sources(node, operand).into_iter().filter(ColumnLayout::has_local_dates));
+        beside.extend(sources(node, operand).into_iter().filter(ColumnLayout::has_local_dates));
         Ok(TreeNodeRecursion::Continue)
     })?;
+    // The column beside a literal decides on the order of day and month. Without one, all must agree.
+    let parse = |text: &str| match beside.first() {
+        Some(column) => column.parse_date(text),
+        None => {
+            let mut days = all.iter().filter_map(|column| column.parse_date(text));
+            days.next().filter(|first| days.all(|day| day == *first))
+        }
+    };
     expression.map_children(|operand| {
         let text = cast_to_date(&operand).and_then(|text| text.as_literal()?.try_as_str()?);
-        Ok(match text.and_then(|text| columns.first()?.parse_date(text)) {
+        Ok(match text.and_then(parse) {
             Some(day) => Transformed::yes(lit(ScalarValue::Date32(Some(day)))),
             None => Transformed::no(operand),
         })
@@ -47,7 +69,7 @@ fn cast_to_date(expression: &Expr) -> Option<&Expr> {
 
 /// Counts the places where a plan converts a date to text, parses a date with a format, or casts text to a
 /// date although it is not one.
-pub fn count_uses_as_text(plan: &LogicalPlan) -> Result<usize> {
+pub fn count_uses_as_text(plan: &LogicalPlan, columns: &[&ColumnLayout]) -> Result<usize> {
     let mut count = 0;
     plan.apply_with_subqueries(|node| {
         let schema = merge_schema(&node.inputs());
@@ -58,7 +80,7 @@ pub fn count_uses_as_text(plan: &LogicalPlan) -> Result<usize> {
             Expr::ScalarFunction(call) if call.name().starts_with("to_timestamp") => {
                 matches!(&call.args[..], [value, _, ..] if is_date(value))
             }
-            _ => cast_to_date(part).is_some_and(|text| has_other_text(node, text)),
+            _ => cast_to_date(part).is_some_and(|text| has_other_text(node, text, columns)),
         };
         node.apply_expressions(|expression| {
             expression.apply(|part| {
@@ -70,10 +92,11 @@ pub fn count_uses_as_text(plan: &LogicalPlan) -> Result<usize> {
     Ok(count)
 }
 
-/// Returns true if a literal or a column is known to have text that CAST does not take for a date.
-fn has_other_text(node: &LogicalPlan, text: &Expr) -> bool {
+/// Returns true if a literal or a column is known to have text that CAST does not take for a date. A literal
+/// that is written as the dates of `columns` does not count: comparing it as text would give wrong rows.
+fn has_other_text(node: &LogicalPlan, text: &Expr, columns: &[&ColumnLayout]) -> bool {
     if let Some(text) = text.as_literal().and_then(|value| value.try_as_str()?) {
-        return !is_iso_date(text);
+        return !is_iso_date(text) && columns.iter().all(|column| column.parse_date(text).is_none());
     }
     sources(node, text).iter().any(|column| {
         column.seen.data_type().is_string()

@@ -3,9 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
-use datafusion::common::stats::Precision;
-use datafusion::common::{ScalarValue, Statistics};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::error::Result;
 use quorate_reader::{Layout, Reader, Split, splits};
 use serde::{Deserialize, Serialize};
@@ -71,23 +69,8 @@ impl Scan for FileScan {
         bytes as usize * self.projection.len() / self.layout.columns.len().max(1)
     }
 
-    /// Nothing is marked as exact, since DataFusion would answer from it without reading the files.
-    fn refine(&self, statistics: &mut Statistics) {
-        let rows = self.layout.files.iter().try_fold(0, |sum: u64, file| sum.checked_add(file.rows?));
-        let Some(rows) = rows else { return };
-        statistics.num_rows = Precision::Inexact(rows as usize);
-        for (at, statistics) in self.projection.iter().zip(&mut statistics.column_statistics) {
-            let column = &self.layout.columns[*at];
-            let data_type = column.seen.data_type();
-            let value = |number: i64| ScalarValue::from(number).cast_to(&data_type).map(Precision::Inexact);
-            if let Some((least, greatest)) = column.range
-                && (data_type.is_integer() || data_type == DataType::Date32)
-                && let (Ok(least), Ok(greatest)) = (value(least), value(greatest))
-            {
-                statistics.min_value = least;
-                statistics.max_value = greatest;
-            }
-        }
+    fn rows(&self) -> Option<usize> {
+        self.layout.files.iter().try_fold(0, |sum: usize, file| sum.checked_add(file.rows? as usize))
     }
 
     fn is_sampled(&self) -> bool {

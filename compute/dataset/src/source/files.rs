@@ -150,17 +150,16 @@ impl FileTable {
         layout
     }
 
-    /// Returns the names of the columns with dates such as 31.12.2026, unless an option asks for such dates.
-    pub fn local_dates(&self) -> Vec<String> {
+    /// Returns the columns with dates such as 31.12.2026, unless an option asks for such dates.
+    pub fn local_dates(&self) -> Vec<ColumnLayout> {
         let layout = self.layout();
         let is_inferred =
             |column: &&ColumnLayout| layout.notation.dates == Dates::Iso && column.has_local_dates();
-        layout.columns.iter().filter(is_inferred).map(|column| column.name.clone()).collect()
+        layout.columns.iter().filter(is_inferred).cloned().collect()
     }
 
-    pub fn with_dates_as_text(&self, names: &[String]) -> Option<Self> {
-        let dates_as_text = self.local_dates().into_iter().filter(|name| names.contains(name)).collect();
-        Some(FileTable { dates_as_text, ..self.clone() })
+    pub fn with_dates_as_text(&self, dates_as_text: Vec<String>) -> Self {
+        FileTable { dates_as_text, ..self.clone() }
     }
 
     /// For `.tsv` files, returns a table that reads the same files as lines, in a single column named `line`.

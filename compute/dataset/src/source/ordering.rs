@@ -20,6 +20,10 @@ use crate::warnings::Warnings;
 /// The SQL functions whose result depends on the sort order of their arguments.
 const ORDERING: [&str; 4] = ["min", "max", "least", "greatest"];
 
+/// The other functions whose result is a value of their arguments.
+const PASSING: [&str; 9] =
+    ["nullif", "coalesce", "nvl", "btrim", "lag", "lead", "first_value", "last_value", "nth_value"];
+
 #[derive(Debug)]
 pub struct OrderedText(pub Arc<Warnings>);
 
@@ -79,12 +83,28 @@ impl AnalyzerRule for OrderedText {
                 expression.apply(|part| {
                     compared(part).into_iter().for_each(warn);
                     beside_iso_date(part)?.into_iter().for_each(|operand| self.warn_of_dates(node, operand));
+                    correlated(part).iter().for_each(|column| self.warn_of_dates(node, column));
                     Ok(TreeNodeRecursion::Continue)
                 })
             })
         })?;
         Ok(plan)
     }
+}
+
+/// Returns the columns that a subquery takes from its outer query, usually to compare them.
+fn correlated(expression: &Expr) -> Vec<Expr> {
+    let query = match expression {
+        Expr::Exists(exists) => &exists.subquery,
+        Expr::InSubquery(within) => &within.subquery,
+        Expr::ScalarSubquery(query) => query,
+        _ => return vec![],
+    };
+    let column = |outer: &Expr| match outer {
+        Expr::OuterReferenceColumn(_, column) => Some(Expr::Column(column.clone())),
+        _ => None,
+    };
+    query.outer_ref_columns.iter().filter_map(column).collect()
 }
 
 /// Returns the operands that an expression orders or compares. Equality with a literal, as in `x <> 'NA'`,
@@ -114,6 +134,10 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
 /// Traces an expression of a plan node back to the input files. Returns the columns of those files that the
 /// expression passes through unchanged.
 pub fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
+    let of_call = |name: &str, arguments: &[Expr]| {
+        let passed = arguments.iter().filter(|_| ORDERING.contains(&name) || PASSING.contains(&name));
+        passed.flat_map(|argument| sources(node, argument)).collect()
+    };
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
         // Look through casts to text and to integers. DataFusion inserts the latter when text is compared
@@ -126,9 +150,10 @@ pub fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
             let results = case.when_then_expr.iter().map(|(_, result)| result).chain(&case.else_expr);
             results.flat_map(|result| sources(node, result)).collect()
         }
-        Expr::ScalarFunction(call) if ["nullif", "coalesce", "nvl", "btrim"].contains(&call.name()) => {
-            call.args.iter().flat_map(|argument| sources(node, argument)).collect()
-        }
+        Expr::ScalarFunction(call) => of_call(call.name(), &call.args),
+        Expr::AggregateFunction(call) => of_call(call.func.name(), &call.params.args),
+        Expr::WindowFunction(call) => of_call(call.fun.name(), &call.params.args),
+        Expr::ScalarSubquery(query) => of_output(&query.subquery, 0),
         Expr::Column(column) => of_inputs(node, column),
         _ => vec![],
     }
@@ -151,6 +176,16 @@ fn of_output(node: &LogicalPlan, at: usize) -> Vec<ColumnLayout> {
                 .collect()
         }
         LogicalPlan::Projection(projection) => sources(node, &projection.expr[at]),
+        LogicalPlan::Aggregate(aggregate)
+            if at >= node.schema().fields().len() - aggregate.aggr_expr.len() =>
+        {
+            sources(node, &aggregate.aggr_expr[at + aggregate.aggr_expr.len() - node.schema().fields().len()])
+        }
+        LogicalPlan::Window(window)
+            if let Some(at) = at.checked_sub(window.input.schema().fields().len()) =>
+        {
+            sources(node, &window.window_expr[at])
+        }
         LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
             node.inputs().into_iter().flat_map(|input| of_output(input, at)).collect()
         }

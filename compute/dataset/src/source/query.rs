@@ -28,6 +28,7 @@ use crate::source::explain::{
 use crate::source::files::{FileTable, is_empty};
 use crate::source::inputs::Inputs;
 use crate::source::literals::keep_digits;
+use crate::source::set_operations::count_duplicates;
 use crate::source::topic::TopicTable;
 use crate::source::{copy, dates, statement};
 
@@ -44,7 +45,7 @@ pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
 /// Plans a statement, and checks the arguments of its functions. DataFusion would check those outside the
 /// select list only later, when the statement can no longer be explained or planned again.
 async fn typed_plan(state: &SessionState, statement: Statement) -> Result<LogicalPlan> {
-    let plan = statement::for_client(state, state.statement_to_plan(statement).await?)?;
+    let plan = statement::for_client(state, count_duplicates(state.statement_to_plan(statement).await?)?)?;
     match coerced(state, &plan) {
         Err(error) if refusing_function(&error).is_some() => Err(error),
         _ => Ok(plan),
@@ -90,32 +91,37 @@ impl Planner {
             Ok(plan) => Ok(plan),
             Err(error) => self.plan_again(error).await,
         };
-        let mut names: Vec<String> = files.iter().flat_map(FileTable::local_dates).collect();
-        names.sort_by_cached_key(|name| (!mentions(&self.statement, name), name.clone()));
-        names.dedup();
-        if names.is_empty() { plan } else { self.plan_with_dates(plan, &names).await }
+        let mut columns = Vec::from_iter(
+            files.iter().flat_map(|table| table.local_dates().into_iter().map(move |column| (table, column))),
+        );
+        columns.sort_by_cached_key(|(_, column)| !mentions(&self.statement, &column.name));
+        if columns.is_empty() { plan } else { self.plan_with_dates(plan, &columns).await }
     }
 
     /// Decides which of these columns with dates such as 31.12.2026 are read as text: as few as it takes to
     /// give the statement text wherever it wants text. In `as_dates`, none is.
-    async fn plan_with_dates(&self, as_dates: Result<LogicalPlan>, names: &[String]) -> Result<LogicalPlan> {
-        /// All subsets of this many columns are tried.
-        const MAX_COLUMNS: usize = 6;
+    async fn plan_with_dates(
+        &self,
+        as_dates: Result<LogicalPlan>,
+        columns: &[(&FileTable, ColumnLayout)],
+    ) -> Result<LogicalPlan> {
+        let layouts = Vec::from_iter(columns.iter().map(|(_, column)| column));
         let judged = |plan: &LogicalPlan| {
-            let plan = dates::read_literals(coerced(&self.state, plan).ok()?).ok()?;
-            Some((dates::count_uses_as_text(&plan).ok()?, plan))
+            let plan = dates::read_literals(coerced(&self.state, plan).ok()?, &layouts).ok()?;
+            Some((dates::count_uses_as_text(&plan, &layouts).ok()?, plan))
         };
         let mut best = as_dates.as_ref().ok().and_then(judged);
-        let mut choices = Vec::from_iter(1..1usize << names.len().min(MAX_COLUMNS));
-        choices.sort_by_key(|choice| choice.count_ones());
-        for choice in choices {
+        for choice in dates::choices(columns.len()) {
             let uses = best.as_ref().map_or(usize::MAX, |(uses, _)| *uses);
             if uses == 0 {
                 break;
             }
-            let chosen = names.iter().zip(0..MAX_COLUMNS).filter(|(_, at)| choice >> at & 1 == 1);
-            let texts: Vec<String> = chosen.map(|(name, _)| name.clone()).collect();
-            let plan = self.plan_with(|table| table.with_dates_as_text(&texts)).await;
+            let as_text = |table: &FileTable| {
+                let chosen = choice.iter().map(|at| &columns[*at]);
+                let own = chosen.filter(|(of, _)| Arc::ptr_eq(&of.layouts, &table.layouts));
+                Some(table.with_dates_as_text(own.map(|(_, column)| column.name.clone()).collect()))
+            };
+            let plan = self.plan_with(as_text).await;
             best = plan.as_ref().ok().and_then(judged).filter(|(fewer, _)| *fewer < uses).or(best);
         }
         best.map_or(as_dates, |(_, plan)| Ok(plan))

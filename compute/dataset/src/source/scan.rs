@@ -45,8 +45,10 @@ pub trait Scan: fmt::Debug + fmt::Display + DeserializeOwned + Serialize + Send 
     /// Estimates the bytes that are read, so that joins hold the smaller table in memory.
     fn bytes(&self) -> usize;
 
-    /// Adds what is known about the rows and their values, from which the sizes of joins are estimated.
-    fn refine(&self, _: &mut Statistics) {}
+    /// Returns the number of rows, if the table states it.
+    fn rows(&self) -> Option<usize> {
+        None
+    }
 
     /// Returns true if the types were inferred from a sample, so that a value may not fit them.
     fn is_sampled(&self) -> bool;
@@ -171,10 +173,12 @@ impl<S: Scan> ExecutionPlan for ScanExec<S> {
         Ok(builder.build())
     }
 
+    /// DataFusion would answer from exact statistics without reading the table. It gets no ranges of values,
+    /// since it drops a sort if even an inexact range has one value.
     fn partition_statistics(&self, _: Option<usize>) -> Result<Arc<Statistics>> {
         let mut statistics = Statistics::new_unknown(&self.schema());
         statistics.total_byte_size = Precision::Inexact(self.scan.bytes());
-        self.scan.refine(&mut statistics);
+        statistics.num_rows = self.scan.rows().map_or(Precision::Absent, Precision::Inexact);
         Ok(Arc::new(statistics))
     }
 }
