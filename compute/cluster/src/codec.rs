@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use ballista_core::serde::BallistaPhysicalExtensionCodec;
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
 use quorate_dataset::cluster::{
-    Plan, Setting, Stage, StageExec, checked_function, decode_scan, encode_scan, extreme, is_extreme, is_sum,
-    sum,
+    FenceExec, Plan, Setting, Stage, StageExec, checked_function, decode_scan, encode_scan, extreme,
+    is_extreme, is_sum, sum,
 };
 use quorate_dataset::datafusion::arrow::ipc::reader::StreamReader;
 use quorate_dataset::datafusion::arrow::ipc::writer::StreamWriter;
@@ -31,6 +31,9 @@ use crate::task::for_user;
 
 /// The prefix that distinguishes an encoded stage from other operators.
 const STAGE: &[u8] = b"quorate stage\n";
+
+/// A [`FenceExec`] has nothing but its input.
+const FENCE: &[u8] = b"quorate fence";
 
 /// Marks the overflow-checked `sum` that `quorate_dataset` uses in place of DataFusion's `sum`.
 const SUM: &[u8] = b"quorate sum";
@@ -104,6 +107,10 @@ impl PhysicalExtensionCodec for Codec {
             out.extend(scan?);
             return Ok(());
         }
+        if node.is::<FenceExec>() {
+            out.extend_from_slice(FENCE);
+            return Ok(());
+        }
         let Some(exec) = node.downcast_ref::<StageExec>() else {
             return self.others.try_encode(node, out, converter);
         };
@@ -135,6 +142,9 @@ impl PhysicalExtensionCodec for Codec {
     ) -> Result<Plan> {
         if let Some(scan) = decode_scan(bytes, inputs) {
             return scan;
+        }
+        if bytes == FENCE {
+            return FenceExec::over(inputs.to_vec());
         }
         let Some(rest) = bytes.strip_prefix(STAGE) else {
             return self.others.try_decode(bytes, inputs, context, converter);

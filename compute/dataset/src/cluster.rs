@@ -13,6 +13,7 @@ pub use crate::error::SchemaMismatch;
 pub use crate::escape::unescape;
 pub use crate::exec::{Setting, StageExec};
 pub use crate::extreme::{extreme, is_extreme};
+pub use crate::optimizer::fence::FenceExec;
 pub use crate::output::{FileOutput, Part, commit, commit_file};
 pub use crate::plan::Plan;
 pub use crate::remote::{Cluster, Output};

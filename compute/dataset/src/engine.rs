@@ -84,9 +84,6 @@ pub fn configuration(settings: &Settings) -> SessionConfig {
         .with_batch_size(batch_rows)
         .with_sort_spill_reservation_bytes(for_merging)
         .with_information_schema(true)
-        // No scan of ours uses such a filter, and DataFusion confuses columns of one name as it passes it
-        // down.
-        .set_bool("datafusion.optimizer.enable_join_dynamic_filter_pushdown", false)
         // The limit below makes a shuffle spill each record batch to a file of its own. With several batches
         // in a file, the shuffle's readers can hang: https://github.com/apache/datafusion/issues/24883
         .set_usize("datafusion.execution.max_spill_file_size_bytes", 1)

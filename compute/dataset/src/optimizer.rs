@@ -1,4 +1,4 @@
-//! The rules for joins that DataFusion's optimizer lacks.
+//! The rules for joins that DataFusion's optimizer lacks, and guards against those that give wrong rows.
 //!
 //! | module | what |
 //! |---|---|
@@ -7,9 +7,12 @@
 //! | `reduce_groups` | leaves out the groups of a subquery that its join cannot match |
 //! | `join_order` | the order of inner joins |
 //! | `equi_join` | the algorithm of one join, and the side that it holds in memory |
+//! | `fence`, `cross_join` | the guards |
 
+mod cross_join;
 mod equi_join;
 mod estimate;
+pub mod fence;
 mod join_order;
 mod reduce_groups;
 mod semi_join;
@@ -21,13 +24,16 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::execution::SessionStateBuilder;
+use datafusion::optimizer::{Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::replace_children_if_necessary;
 
+use self::cross_join::GuardedCrossJoinElimination;
 use self::equi_join::{Algorithms, EquiJoin};
 use self::estimate::estimate;
+use self::fence::fence_join;
 use self::join_order::JoinGraph;
 use self::reduce_groups::reduce_groups;
 use self::semi_join::PushDownSemiJoin;
@@ -36,11 +42,19 @@ use crate::plan::Plan;
 
 /// Adds the rules to a session.
 pub fn install(state: SessionStateBuilder, joins: Arc<PlanJoins>) -> SessionStateBuilder {
-    let mut rules = PhysicalOptimizer::new().rules;
+    let mut logical = Optimizer::new().rules;
+    for rule in logical.iter_mut().filter(|rule| rule.name() == GuardedCrossJoinElimination.name()) {
+        *rule = Arc::new(GuardedCrossJoinElimination);
+    }
+    logical.push(Arc::new(PushDownSemiJoin));
+    let mut physical = PhysicalOptimizer::new().rules;
+    // These confuse columns of one name. The logical plan has pushed its filters as far as our scans take
+    // them.
+    physical.retain(|rule| !rule.name().starts_with("FilterPushdown"));
     // From that rule on, a plan has the shuffles and sorts that its joins need.
-    let at = rules.iter().take_while(|rule| rule.name() != EnsureRequirements::new().name()).count();
-    rules.insert(at, joins);
-    state.with_optimizer_rule(Arc::new(PushDownSemiJoin)).with_physical_optimizer_rules(rules)
+    let at = physical.iter().take_while(|rule| rule.name() != EnsureRequirements::new().name()).count();
+    physical.insert(at, joins);
+    state.with_optimizer_rules(logical).with_physical_optimizer_rules(physical)
 }
 
 /// Orders the joins of a physical plan, and chooses their algorithms.
@@ -96,7 +110,7 @@ impl PhysicalOptimizerRule for PlanJoins {
         };
         let reorders = config.optimizer.join_reordering;
         let plan = if reorders { plan.transform_up(reduce_groups)?.data } else { plan };
-        Pass { algorithms, reorders }.rewrite(plan)
+        Ok(Pass { algorithms, reorders }.rewrite(plan)?.transform_up(fence_join)?.data)
     }
 }
 

@@ -12,11 +12,12 @@ use datafusion::execution::TaskContext;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{collect_partitioned, replace_children_if_necessary};
 use datafusion::prelude::SessionConfig;
 use futures::future::BoxFuture;
 
-use crate::error::SchemaMismatch;
+use crate::error::{Error, SchemaMismatch};
 use crate::exec::{Setting, StageExec, counters};
 use crate::hidden::DatasetExec;
 use crate::plan::Plan;
@@ -68,6 +69,11 @@ fn prepare(plan: Plan, last: &mut usize) -> Result<Plan> {
     let plan = plan.transform_up(|node| {
         if let Some(dataset) = node.downcast_ref::<DatasetExec>() {
             return Ok(Transformed::yes(prepare(dataset.0.clone(), last)?));
+        }
+        if node.is::<RecursiveQueryExec>() {
+            return Err(
+                Error::Engine("WITH RECURSIVE runs only in one process, not on a cluster".into()).into()
+            );
         }
         if yields_left_rows_at_end(&node) {
             return in_one_task(node).map(Transformed::yes);

@@ -8,6 +8,7 @@ pub mod external;
 pub mod file_scan;
 pub mod files;
 pub mod find;
+mod in_subquery;
 pub mod inputs;
 pub mod list;
 mod literals;

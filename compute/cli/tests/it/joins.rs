@@ -9,7 +9,10 @@ const TABLES: [&str; 2] = ["--table=lines=lines.parquet", "--table=orders=orders
 fn tables() -> Shell {
     let shell = Shell::new(&[]);
     shell.write("orders.parquet", of_query("SELECT value AS id FROM range(6)"));
-    shell.write("lines.parquet", of_query("SELECT value % 7 AS of, value AS n FROM range(60)"));
+    shell.write(
+        "lines.parquet",
+        of_query("SELECT value % 7 AS of, value AS n, repeat('x', value) AS text FROM range(60)"),
+    );
     shell
 }
 
@@ -74,6 +77,7 @@ fn a_subquery_aggregates_only_the_groups_that_can_match() {
 fn varied_queries() -> Vec<String> {
     let mut queries = Vec::from([
         ABOVE_AVERAGE,
+        "SELECT a.text, b.n FROM lines a JOIN lines b ON a.text = b.text JOIN orders ON id = a.of WHERE a.n < 20",
         "SELECT a.n, b.n AS m, id FROM lines a, lines b, orders WHERE a.of = b.of AND b.n = id AND a.n > b.n + 30",
         "SELECT count(*) FROM lines a, lines b, lines c WHERE a.n = b.of AND b.n = c.n AND c.of = a.of",
         // The division fails for the lines that the first join drops.
@@ -104,6 +108,54 @@ fn varied_queries() -> Vec<String> {
     queries.into_iter().map(ordered).collect()
 }
 
+/// Queries that DataFusion's own plans answer wrongly, each with its rows.
+const PITFALLS: [(&str, &str); 10] = [
+    (
+        "SELECT id, b.n FROM orders LEFT JOIN lines b ON id = b.n AND id + of < 3 ORDER BY 1 LIMIT 3",
+        "0,0 1,1 2,",
+    ),
+    (
+        "SELECT a.n, b.n AS m FROM lines a LEFT JOIN lines b ON a.n = b.n AND a.of > 5 WHERE a.n IN (6, 7) ORDER BY 1",
+        "6,6 7,",
+    ),
+    (
+        "SELECT n, one FROM lines LEFT JOIN (SELECT id, 1 AS one FROM orders WHERE id > 3) ON id = n ORDER BY 2, 1 LIMIT 3",
+        "4,1 5,1 0,",
+    ),
+    (
+        "SELECT k, n FROM (SELECT n, 2 AS k FROM lines) LEFT JOIN orders ON id = k ORDER BY 1, 2 LIMIT 2",
+        "2,0 2,1",
+    ),
+    (
+        "WITH t AS (SELECT nullif(id, 1) AS k, id % 2 AS v FROM orders) SELECT count(*) \
+         FROM t a JOIN t b ON a.k IS NOT DISTINCT FROM b.k JOIN t c ON b.v = c.v",
+        "18",
+    ),
+    ("SELECT id FROM orders WHERE id NOT IN (SELECT nullif(n, 0) FROM lines WHERE n < 3) OR id = 4", "4"),
+    ("SELECT id FROM orders WHERE (nullif(id, 2) IN (SELECT n FROM lines WHERE n < 2)) IS NULL", "2"),
+    (
+        "SELECT id FROM orders WHERE id NOT IN (SELECT nullif(n, 2) FROM lines WHERE of = id AND n < 4) ORDER BY 1",
+        "4 5",
+    ),
+    (
+        "SELECT id FROM orders WHERE id NOT IN (SELECT nullif(n, 3) FROM lines WHERE n > id AND n < 5) ORDER BY 1",
+        "3 4 5",
+    ),
+    ("SELECT count(*) FROM (SELECT DISTINCT ON (n) of FROM lines EXCEPT ALL SELECT id FROM orders)", "54"),
+];
+
+fn check_pitfalls(run: impl Fn(&str) -> String) {
+    for (query, rows) in PITFALLS {
+        assert_eq!(Vec::from_iter(run(query).lines().skip(1)).join(" "), rows, "{query}");
+    }
+}
+
+#[test]
+fn nulls_and_constants_give_the_standard_answers() {
+    check_pitfalls(run);
+    check_pitfalls(|query| run(&format!("SET datafusion.optimizer.prefer_hash_join = false; {query}")));
+}
+
 const AS_WRITTEN: &str = "SET datafusion.optimizer.join_reordering = false;";
 
 #[test]
@@ -125,6 +177,10 @@ fn a_cluster_gives_the_same_answers() {
     let on_cluster =
         |query: &str| cluster.printed(&["sql", query, "--format=csv", "--cluster", &tables[0], &tables[1]]);
     assert!(on_cluster("EXPLAIN SELECT n FROM lines JOIN orders ON id = of").contains("CollectLeft"));
+    check_pitfalls(on_cluster);
+    let recursive =
+        "WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r WHERE n < 3) SELECT n FROM r";
+    assert!(cluster.error(&["sql", recursive, "--cluster"]).contains("only in one process"));
     for query in varied_queries() {
         assert_eq!(on_cluster(&query), run(&format!("{AS_WRITTEN} {query}")), "{query}");
     }

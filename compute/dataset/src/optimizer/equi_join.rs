@@ -3,17 +3,19 @@
 use std::sync::Arc;
 
 use datafusion::arrow::compute::SortOptions;
+use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{JoinType, NullEquality};
 use datafusion::error::Result;
-use datafusion::physical_plan::ExecutionPlanProperties;
+use datafusion::physical_expr::PhysicalExprRef;
+use datafusion::physical_expr::expressions::cast;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{
     HashJoinExec, HashJoinExecBuilder, JoinOn, PartitionMode, SortMergeJoinExec,
 };
-use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::projection::ProjectionExec;
 
 use super::estimate::stated_rows;
-use crate::plan::Plan;
+use crate::plan::{Plan, columns};
 
 /// The largest estimated hash table that a cluster builds in every task.
 const MAX_BROADCAST_BYTES: f64 = (128 << 20) as f64;
@@ -65,7 +67,7 @@ impl EquiJoin {
     }
 
     /// Plans the join for inputs with these estimated numbers of rows. Its columns keep their order.
-    pub fn plan(self, algorithms: Algorithms, left_rows: f64, right_rows: f64) -> Result<Plan> {
+    pub fn plan(mut self, algorithms: Algorithms, left_rows: f64, right_rows: f64) -> Result<Plan> {
         let left = Side { plan: &self.left, rows: left_rows };
         let right = Side { plan: &self.right, rows: right_rows };
         let swaps = right.bytes() < left.bytes() && self.join_type.supports_swap();
@@ -84,6 +86,8 @@ impl EquiJoin {
             }
             Algorithms::BroadcastOrSortMerge | Algorithms::SortMerge => return self.sort_merge(),
         };
+        let build = if swaps { &mut self.right } else { &mut self.left };
+        *build = with_compact_text(build.clone())?;
         let join = HashJoinExecBuilder::new(self.left, self.right, self.on, self.join_type)
             .with_filter(self.filter)
             .with_null_equality(self.null_equality)
@@ -95,14 +99,28 @@ impl EquiJoin {
     pub fn sort_merge(self) -> Result<Plan> {
         let EquiJoin { left, right, on, filter, join_type, null_equality } = self;
         let order = vec![SortOptions::default(); on.len()];
-        let is_constant = |side: &Plan, key| side.equivalence_properties().is_expr_constant(key).is_some();
-        let has_one_key = on.iter().all(|key| is_constant(&left, &key.0) || is_constant(&right, &key.1));
-        let join =
-            Arc::new(SortMergeJoinExec::try_new(left, right, on, filter, join_type, order, null_equality)?);
-        // DataFusion would push a later sort into such a join, and then refuse its own plan. A limit stops
-        // that.
-        Ok(if has_one_key { Arc::new(GlobalLimitExec::new(join, 0, None)) } else { join })
+        Ok(Arc::new(SortMergeJoinExec::try_new(left, right, on, filter, join_type, order, null_equality)?))
     }
+}
+
+/// Copies the text of each batch into one buffer. A view of text lists all buffers from which it may come,
+/// and a hash table concatenates those lists, so they would grow by the number of batches with every join.
+fn with_compact_text(plan: Plan) -> Result<Plan> {
+    let schema = plan.schema();
+    if !schema.fields().iter().any(|field| *field.data_type() == DataType::Utf8View) {
+        return Ok(plan);
+    }
+    let compact = |(column, field): (PhysicalExprRef, &FieldRef)| {
+        let column = match field.data_type() {
+            DataType::Utf8View => {
+                cast(cast(column, &schema, DataType::LargeUtf8)?, &schema, DataType::Utf8View)?
+            }
+            _ => column,
+        };
+        Ok((column, field.name().clone()))
+    };
+    let columns = columns(&schema, 0..schema.fields().len()).into_iter().zip(schema.fields()).map(compact);
+    Ok(Arc::new(ProjectionExec::try_new(columns.collect::<Result<Vec<_>>>()?, plan)?))
 }
 
 struct Side<'a> {

@@ -7,7 +7,9 @@ use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Column, NullEquality};
 use datafusion::error::Result;
 use datafusion::functions_window::expr_fn::row_number;
-use datafusion::logical_expr::{Expr, ExprFunctionExt, Join, JoinType, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{
+    Distinct, Expr, ExprFunctionExt, Join, JoinType, LogicalPlan, LogicalPlanBuilder,
+};
 
 /// The names of the columns with those numbers, on the left and on the right.
 const COPY: [&str; 2] = ["__left_copy", "__right_copy"];
@@ -24,7 +26,7 @@ pub fn count_duplicates(plan: LogicalPlan) -> Result<LogicalPlan> {
 fn loses_count(join: &Join) -> bool {
     matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti)
         && join.null_equality == NullEquality::NullEqualsNull
-        && !matches!(*join.left, LogicalPlan::Distinct(_))
+        && !matches!(*join.left, LogicalPlan::Distinct(Distinct::All(_)))
         // A view has been rewritten when it was created.
         && !join.left.schema().has_column_with_unqualified_name(COPY[0])
 }

@@ -1,0 +1,68 @@
+//! Gives `x IN (SELECT …)` its third value. In SQL it is null if nothing matches and a null is involved.
+//! DataFusion knows that only for an uncorrelated `NOT IN` that all rows of a filter must meet.
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{Column, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, lit, when,
+};
+
+/// What a filter does with the value of a part of its condition.
+#[derive(Clone, Copy, PartialEq)]
+enum Role {
+    /// It keeps a row only if the part is true.
+    Required,
+    /// It treats null as false.
+    Alternative,
+    Other,
+}
+
+pub fn respect_nulls(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let of_node = |node| match node {
+        LogicalPlan::Filter(Filter { predicate, input, .. }) => rewrite(predicate, Role::Required)?
+            .map_data(|predicate| Filter::try_new(predicate, input).map(LogicalPlan::Filter)),
+        node => Ok(Transformed::no(node)),
+    };
+    plan.transform_up_with_subqueries(of_node).data()
+}
+
+fn rewrite(expression: Expr, role: Role) -> Result<Transformed<Expr>> {
+    let role_of_operands = match &expression {
+        Expr::InSubquery(within) if !is_exact(within, role) => {
+            return three_valued(within.clone()).map(Transformed::yes);
+        }
+        Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => role,
+        Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) if role != Role::Other => Role::Alternative,
+        _ => Role::Other,
+    };
+    expression.map_children(|operand| rewrite(operand, role_of_operands))
+}
+
+fn is_exact(within: &InSubquery, role: Role) -> bool {
+    match within.negated {
+        // DataFusion refuses other numbers of columns.
+        _ if within.subquery.subquery.schema().fields().len() != 1 => true,
+        true => role == Role::Required && within.subquery.outer_ref_columns.is_empty(),
+        false => role != Role::Other,
+    }
+}
+
+fn three_valued(within: InSubquery) -> Result<Expr> {
+    let InSubquery { expr: value, subquery, negated } = within;
+    let exists = |rows: LogicalPlanBuilder| -> Result<Expr> {
+        // An uncorrelated subquery is joined with every row, and a correlated one cannot have a limit.
+        let rows = if subquery.outer_ref_columns.is_empty() { rows.limit(0, Some(1))? } else { rows };
+        let subquery = Subquery { subquery: Arc::new(rows.build()?), ..subquery.clone() };
+        Ok(Expr::Exists(Exists::new(subquery, false)))
+    };
+    let rows = LogicalPlanBuilder::from(subquery.subquery.clone());
+    let column = Expr::Column(Column::from(rows.schema().qualified_field(0)));
+    let is_unknown =
+        exists(rows.clone().filter(column.is_null())?)?.or(value.clone().is_null().and(exists(rows)?));
+    let matches = Expr::InSubquery(InSubquery::new(value, subquery, false));
+    when(matches, lit(!negated)).when(is_unknown, lit(ScalarValue::Boolean(None))).otherwise(lit(negated))
+}
