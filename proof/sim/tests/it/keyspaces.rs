@@ -35,6 +35,14 @@ fn a_quiescent_group_completes_its_move() {
     assert_eq!(run(&options, None).failure, None);
 }
 
+/// In this run, a lasting fault changes the leader, which then completes an old deletion of a keyspace.
+#[test]
+fn a_keyspace_may_be_deleted_during_a_lasting_fault() {
+    let mut options = Options { protocol: Protocol::Paxos, seed: 3_508_425_268, ..Options::default() };
+    options.plan.set("sickness=3").expect("a valid setting");
+    assert_eq!(run(&options, None).failure, None);
+}
+
 #[test]
 fn the_same_seed_is_the_same_run() {
     let options = options(Protocol::Raft, 1);
