@@ -184,9 +184,19 @@ impl Cluster {
 
     fn watch_episode(&mut self) {
         let Some(mut episode) = self.recovery.episode.take() else { return };
+        self.forget_deleted_keyspaces();
         match self.check_episode(&mut episode) {
             true => self.recovery.stage = Stage::Convergence,
             false => self.recovery.episode = Some(episode),
+        }
+    }
+
+    /// The operator no longer reads the directory, but a change of the leader can still complete a deletion.
+    fn forget_deleted_keyspaces(&mut self) {
+        if self.base.env.keyspaces().into_iter().any(|group| self.is_deleted(group))
+            && let Some(present) = self.most_advanced(0).and_then(|it| it.first().meta().directory.clone())
+        {
+            self.base.env.directory = present;
         }
     }
 
@@ -282,16 +292,17 @@ impl Cluster {
         if let Some((id, _)) = sleeper.filter(|_| self.base.env.now > self.recovery.wake_by) {
             self.base.env.checks.fail("Liveness", format!("node {id} rests although its leader is down"));
         }
-        // A keyspace that was deleted meanwhile needs no leader. Under Multi-Paxos a deletion can be
-        // committed this late: a single node accepted the command long ago, and commits it now that it has
-        // become the leader of the first group.
-        let present = self.most_advanced(0).and_then(|host| host.first().meta().directory.as_deref());
-        let is_deleted = |group| {
-            present
-                .is_some_and(|now| group <= now.last_id() && now.iter().all(|(_, listed)| listed.id != group))
-        };
         let has_leader = |group| self.replicas(0, group).any(|(_, replica)| replica.role == Role::Leader);
-        self.base.env.directory.iter().all(|(_, listed)| has_leader(listed.id) || is_deleted(listed.id))
+        self.base.env.directory.iter().all(|(_, listed)| has_leader(listed.id) || self.is_deleted(listed.id))
+    }
+
+    /// Under Multi-Paxos a deletion can be committed after the recovery: a single node accepted the command
+    /// long ago, and commits it once it has become the leader of the first group.
+    pub(super) fn is_deleted(&self, group: GroupId) -> bool {
+        let present = self.most_advanced(0).and_then(|host| host.first().meta().directory.as_deref());
+        group != FIRST_GROUP
+            && present
+                .is_some_and(|now| group <= now.last_id() && now.iter().all(|(_, listed)| listed.id != group))
     }
 
     fn fail_recovery(&mut self, load: &mut dyn Load) {

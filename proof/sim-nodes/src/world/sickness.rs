@@ -78,10 +78,8 @@ impl Cluster {
     pub(super) fn check_episode(&mut self, episode: &mut Episode) -> bool {
         let is_over = self.base.env.now >= episode.ends_at;
         if self.base.env.now >= episode.checked_from {
-            // A new leader of Paxos may still choose a deletion that was proposed before the recovery.
-            let existing = self.base.env.keyspaces();
             let unserved = episode.unserved.iter().copied().filter(|it| !self.is_served(*it, episode));
-            episode.unserved = unserved.filter(|it| existing.contains(it)).collect();
+            episode.unserved = unserved.filter(|it| !self.is_deleted(*it)).collect();
             let late = episode.unserved.first().filter(|_| is_over);
             if let Some(what) = self.find_harm(episode).or(late.map(|it| format!("group {it} is not served")))
             {
