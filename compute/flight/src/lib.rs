@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `server` | the listener, and what it demands beyond loopback |
 //! | `connections`, `turns` | how clients share descriptors and workers |
+//! | `open_answer` | tracks an answer until its last byte is sent, so that unread ones can be bounded |
 //! | `logins` | passwords and tokens |
 //! | `service`, `metadata` | the calls of Flight SQL |
 //! | `workers` | starts workers, relays their answers, and ends them |

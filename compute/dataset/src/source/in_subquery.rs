@@ -1,5 +1,5 @@
-//! Gives `x IN (SELECT …)` its third value. In SQL it is null if nothing matches and a null is involved.
-//! DataFusion knows that only for an uncorrelated `NOT IN` that all rows of a filter must meet.
+//! Gives `x IN (SELECT …)` in a filter its third value: it is null if nothing matches and a null is involved.
+//! DataFusion knows that only for an uncorrelated `NOT IN` that all rows of the filter must meet.
 
 use std::sync::Arc;
 
