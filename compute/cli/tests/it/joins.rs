@@ -109,7 +109,12 @@ fn varied_queries() -> Vec<String> {
 }
 
 /// Queries that DataFusion's own plans answer wrongly, each with its rows.
-const PITFALLS: [(&str, &str); 10] = [
+const PITFALLS: [(&str, &str); 11] = [
+    (
+        "SELECT count(*) FROM orders a JOIN orders b ON a.id = b.id \
+         AND (a.id NOT IN (SELECT nullif(n, 0) FROM lines WHERE n < 3) OR b.id = 4)",
+        "1",
+    ),
     (
         "SELECT id, b.n FROM orders LEFT JOIN lines b ON id = b.n AND id + of < 3 ORDER BY 1 LIMIT 3",
         "0,0 1,1 2,",

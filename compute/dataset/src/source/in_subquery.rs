@@ -1,5 +1,5 @@
-//! Gives `x IN (SELECT …)` in a filter its third value: it is null if nothing matches and a null is involved.
-//! DataFusion knows that only for an uncorrelated `NOT IN` that all rows of the filter must meet.
+//! Gives `x IN (SELECT …)` in a condition its third value: null, if nothing matches and a null is involved.
+//! DataFusion knows that only for an uncorrelated `NOT IN` that all rows of a filter must meet.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use datafusion::common::{Column, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, lit, when,
+    BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, lit, when,
 };
 
 /// What a filter does with the value of a part of its condition.
@@ -25,6 +25,16 @@ pub fn respect_nulls(plan: LogicalPlan) -> Result<LogicalPlan> {
     let of_node = |node| match node {
         LogicalPlan::Filter(Filter { predicate, input, .. }) => rewrite(predicate, Role::Required)?
             .map_data(|predicate| Filter::try_new(predicate, input).map(LogicalPlan::Filter)),
+        LogicalPlan::Join(mut join) if let Some(condition) = join.filter.clone() => {
+            let condition = rewrite(condition, Role::Required)?;
+            // DataFusion runs an uncorrelated `EXISTS` only in a filter. In an outer join it refuses one.
+            if condition.transformed && join.join_type == JoinType::Inner {
+                join.filter = None;
+                let filter = Filter::try_new(condition.data, Arc::new(LogicalPlan::Join(join)))?;
+                return Ok(Transformed::yes(LogicalPlan::Filter(filter)));
+            }
+            Ok(condition.update_data(|it| LogicalPlan::Join(Join { filter: Some(it), ..join })))
+        }
         node => Ok(Transformed::no(node)),
     };
     plan.transform_up_with_subqueries(of_node).data()
