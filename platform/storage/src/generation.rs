@@ -144,18 +144,8 @@ pub(crate) fn complete_staged(dir: &Path, generation: u64) -> Result<PathBuf, St
 /// Deletes all versions of the state's file except the current one. Call it only after the current one has
 /// been opened.
 pub(crate) fn remove_others(dir: &Path, current: u64) -> Result<(), StorageError> {
-    remove_if(dir, |number, complete| number != current || !complete)
-}
-
-/// Deletes all versions of the state's file that are older than the current one. Call it only after the
-/// current one has been opened.
-pub(crate) fn remove_older(dir: &Path, current: u64) -> Result<(), StorageError> {
-    remove_if(dir, |number, _| number < current)
-}
-
-fn remove_if(dir: &Path, is_unwanted: impl Fn(u64, bool) -> bool) -> Result<(), StorageError> {
     for (number, complete, file) in list(dir)? {
-        if is_unwanted(number, complete) {
+        if number != current || !complete {
             remove(&file)?;
         }
     }

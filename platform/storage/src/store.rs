@@ -97,16 +97,20 @@ impl Store {
     }
 
     /// Makes a received image the current generation (version) of the checkpoint file, and opens it. Deletes
-    /// older generations. Newer ones are kept, because they may belong to another image that is still
-    /// arriving.
+    /// the generation that it replaces. All others are kept, because they may belong to images that are still
+    /// arriving or await their installation.
     ///
     /// # Errors
     /// Returns a [`StorageError`] if any of these steps fails. After [`StorageError::Missing`], nothing has
     /// changed.
     pub fn install(dir: &Path, image: &Image, options: &Options) -> Result<Store, StorageError> {
+        // If the name is unreadable, the next `open` deletes that generation.
+        let previous = generation::current(dir).ok().flatten().filter(|it| *it != image.generation);
         generation::activate(dir, image.generation)?;
         let store = Store::open_generation(dir, image.generation, options)?;
-        generation::remove_older(dir, image.generation)?;
+        if let Some(previous) = previous {
+            generation::remove(&generation::path(dir, previous))?;
+        }
         Ok(store)
     }
 

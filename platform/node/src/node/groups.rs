@@ -40,8 +40,8 @@ pub trait GroupHandle: Send + Sync {
     /// the snapshot is installed.
     ///
     /// # Errors
-    /// Fails if the message is malformed or refers to a snapshot other than `image`. The connection is then
-    /// closed.
+    /// Fails if the message is malformed or refers to a snapshot other than `image`. The caller then
+    /// discards the image, and closes the connection.
     fn receive_snapshot(
         &self,
         from: NodeId,

@@ -181,7 +181,6 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
         if image.base.is_some()
             && !(self.machine.can_page_index() && self.machine.read(|state| image.fits(state)))
         {
-            image.discard().map_err(io::Error::other)?;
             return Err(io::Error::other("an incremental snapshot does not continue this replica's state"));
         }
         accept()?;

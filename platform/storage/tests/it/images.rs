@@ -218,6 +218,27 @@ fn installing_an_image_leaves_another_that_arrives_meanwhile() {
     assert!(!first.path.exists(), "the older generation is deleted");
 }
 
+/// A former and a new leader may both be sending an image. The one that began first can end last.
+#[test]
+fn installing_an_image_leaves_another_that_began_earlier() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(Store::open(dir.path(), &options()).unwrap());
+    let mut model = Model::default();
+    let mut writers = [(); 3].map(|()| ImageWriter::create(dir.path(), &options()).unwrap());
+    for (writer, revision) in writers.iter_mut().rev().zip(2..) {
+        model.records.insert(rev(revision, 0), put(revision, vec![0]));
+        model.meta.revision = revision;
+        image::encode(&model).iter().for_each(|block| writer.write(block).unwrap());
+    }
+    let [unfinished, earlier, later] = writers;
+    let [earlier, later] = [earlier, later].map(|writer| writer.finish().unwrap());
+    drop(Store::install(dir.path(), &later, &options()).unwrap());
+    drop(Store::install(dir.path(), &earlier, &options()).unwrap());
+    drop(Store::install(dir.path(), &unfinished.finish().unwrap(), &options()).unwrap());
+    assert!(!earlier.path.exists() && !later.path.exists(), "replaced generations are deleted");
+    assert_eq!(contents(&Store::open(dir.path(), &options()).unwrap()), model);
+}
+
 /// Returns a state with keys, a lease, an alarm, users, a keyspace and more, as a cluster at `level` stores
 /// it.
 fn full_state(level: u32) -> Model {

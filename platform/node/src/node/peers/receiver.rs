@@ -252,18 +252,29 @@ struct InboundConnection<'a> {
     staged: Option<Image>,
 }
 
+impl Drop for InboundConnection<'_> {
+    fn drop(&mut self) {
+        self.discard_staged();
+    }
+}
+
 impl InboundConnection<'_> {
+    /// Deletes a snapshot that no replica has accepted.
+    fn discard_staged(&mut self) {
+        if let Some(Err(error)) = self.staged.take().map(Image::discard) {
+            tracing::warn!("a snapshot that is not needed stays: {error}");
+        }
+    }
+
     fn take(&mut self, packet: Packet, socket: &mut Stream) -> io::Result<()> {
         match packet {
             Packet::Message { group, body } => {
                 // Drop the message if this member has no replica of the group, either not yet or no longer.
                 let Some(group) = self.peers.groups.get(group) else { return Ok(()) };
-                match self.staged.take() {
-                    None => group.receive(self.from, body),
-                    Some(image) => {
-                        group.receive_snapshot(self.from, body, image, &mut || socket.write_all(&[1]))
-                    }
-                }
+                let Some(image) = self.staged.clone() else { return group.receive(self.from, body) };
+                group.receive_snapshot(self.from, body, image, &mut || socket.write_all(&[1]))?;
+                self.staged = None;
+                Ok(())
             }
             Packet::SnapshotChunk(chunk) => self.take_chunk(&chunk),
             Packet::Request { token, body } => {
@@ -325,6 +336,7 @@ impl InboundConnection<'_> {
         let mut incoming = match self.incoming.take() {
             Some(incoming) => incoming,
             None => {
+                self.discard_staged();
                 let name = self.peers.groups.name_of(group);
                 tracing::info!(from = self.peers.name_of(self.from), group = name, "receiving a snapshot");
                 let writer = self.group(group)?.image_writer().map_err(io::Error::other)?;

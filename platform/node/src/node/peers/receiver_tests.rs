@@ -6,6 +6,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use quorate_protocol::Random;
 use quorate_protocol::codec::{Encode, Writer};
+use quorate_storage::{Options, Store};
 use quorate_wire::{Kind, encode_frame};
 
 use super::*;
@@ -144,4 +145,21 @@ fn a_small_message_does_not_keep_the_read_buffer() {
     };
     assert!(for_each_packet(&mut socket, FrameDecoder::default(), || None, take).is_ok());
     assert_eq!(are_unique, [true]);
+}
+
+#[test]
+fn a_snapshot_is_deleted_if_its_message_never_comes() {
+    let peers = peers(1);
+    let source = tempfile::tempdir().expect("a directory");
+    let store = Store::open(source.path(), &Options::default()).expect("a store");
+    let mut image = store.image().expect("an image");
+    let parts = Vec::from_iter(std::iter::from_fn(|| image.next_chunk().expect("a part")));
+    let chunk =
+        SnapshotChunk { stream: FIRST_GROUP.into(), offset: 0, last: true, bytes: parts.concat().into() };
+    let mut connection = InboundConnection { peers: &peers, from: NodeId(2), incoming: None, staged: None };
+    connection.take_chunk(&chunk).expect("a whole image");
+    let path = connection.staged.as_ref().expect("it is staged").path.clone();
+    assert!(path.exists());
+    drop(connection);
+    assert!(!path.exists());
 }
