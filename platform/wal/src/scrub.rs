@@ -8,12 +8,11 @@
 //! hold old segments.
 
 use crate::damage::Damage;
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile};
 use crate::error::WalError;
-use crate::frame::{FrameAddress, Kind, SECTOR};
+use crate::frame::{FrameAddress, HEADER_BYTES, Header, Kind, SECTOR};
 use crate::segment::{WINDOW_BYTES, Window, file_name};
 use crate::wal::Wal;
-use crate::walk::{FrameParts, read_frame};
 
 /// Where the next scrub continues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,14 +32,31 @@ struct Bad {
     frames: u64,
 }
 
+/// A frame with a valid header.
+struct Verified {
+    header: Header,
+    /// Its summary and its payload match their checksums.
+    is_intact: bool,
+}
+
+/// Verifies the frame at `place`. Returns `None` if there is no valid header. A frame can have many
+/// megabytes, so it is never in memory as a whole.
+fn verify<F: DiskFile>(window: &mut Window<F>, place: FrameAddress) -> Result<Option<Verified>, WalError> {
+    let Some(bytes) = window.get(place.offset, HEADER_BYTES as u64)? else { return Ok(None) };
+    let Some((header, _)) = Header::decode(bytes, place) else { return Ok(None) };
+    let summary_at = place.offset + HEADER_BYTES as u64;
+    let payload_at = summary_at + u64::from(header.summary_length);
+    let is_intact = window.checksum(summary_at..payload_at)? == Some(header.summary)
+        && window.checksum(payload_at..payload_at + u64::from(header.length))? == Some(header.payload);
+    Ok(Some(Verified { header, is_intact }))
+}
+
 impl Cursor {
     /// Advances past the frame at the cursor. Returns the frames that turn out to be missing before it, and
     /// the frame itself if it is damaged.
-    fn step(&mut self, seen: Option<FrameParts>) -> [Option<Bad>; 2] {
+    fn step(&mut self, seen: Option<Verified>) -> [Option<Bad>; 2] {
         let here = (self.segment, self.offset);
-        let Some(FrameParts { header, summary, payload, .. }) =
-            seen.filter(|seen| seen.header.kind != Kind::Seal)
-        else {
+        let Some(Verified { header, is_intact }) = seen.filter(|seen| seen.header.kind != Kind::Seal) else {
             self.gap.get_or_insert(here);
             self.offset += SECTOR;
             return [None, None];
@@ -49,11 +65,8 @@ impl Cursor {
         self.offset += header.span();
         self.sequence = header.sequence + 1;
         self.gap = None;
-        let spoilt = summary.is_none() || payload.is_none();
-        [
-            missing,
-            spoilt.then_some(Bad { segment: here.0, offset: here.1, sequence: header.sequence, frames: 1 }),
-        ]
+        let this = Bad { segment: here.0, offset: here.1, sequence: header.sequence, frames: 1 };
+        [missing, (!is_intact).then_some(this)]
     }
 
     /// Returns the frames that are missing just before the frame with the number `sequence`, if any.
@@ -89,7 +102,7 @@ impl<D: Disk> Wal<D> {
         let mut found = Vec::new();
         while cursor.offset < stop {
             let place = FrameAddress { salt: self.salt, segment: cursor.segment, offset: cursor.offset };
-            found.extend(cursor.step(read_frame(&mut window, place)?).into_iter().flatten());
+            found.extend(cursor.step(verify(&mut window, place)?).into_iter().flatten());
         }
         self.metrics.scrubbed_bytes += cursor.offset - begin;
         if cursor.offset >= end {

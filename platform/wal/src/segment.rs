@@ -1,6 +1,7 @@
 //! Names the segment files, tracks which groups need each segment, and reads segments.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use quorate_protocol::{Index, LogId};
 
@@ -182,6 +183,16 @@ impl<F: DiskFile> Window<F> {
         }
         let from = (offset - self.start) as usize;
         Ok(self.bytes.get(from..from + len as usize))
+    }
+
+    /// Returns the checksum of a range, or `None` if it ends beyond the file. The range is read in pieces.
+    pub fn checksum(&mut self, range: Range<u64>) -> Result<Option<u32>, WalError> {
+        let mut sum = 0;
+        for offset in range.clone().step_by(self.ahead as usize) {
+            let Some(piece) = self.get(offset, self.ahead.min(range.end - offset))? else { return Ok(None) };
+            sum = quorate_crc::crc32c_append(sum, piece);
+        }
+        Ok(Some(sum))
     }
 
     /// Reads the buffered range of the segment again after a read error, sector by sector, to find the

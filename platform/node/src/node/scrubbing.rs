@@ -4,7 +4,7 @@
 //! Disks damage data at rest. When a member starts, it finds any damage and fetches the lost entries from its
 //! peers. But months may pass between two starts, and by then two members may have lost the same entries. So
 //! the log thread calls [`Wal::scrub`] when it is idle, and at least every ten seconds when it is busy. One
-//! call reads for only a few hundred microseconds, so it hardly delays a write.
+//! call reads 256 KiB and the rest of its last frame. That takes less time than their writing has taken.
 //!
 //! Nothing is repaired here. An operator sees the metric `quorate_wal_damaged_places`, finds instructions in
 //! the member's log messages, and restarts this member at a convenient time.

@@ -62,6 +62,26 @@ fn a_scrub_reads_only_the_requested_bytes() {
 }
 
 #[test]
+fn a_large_frame_is_verified_in_pieces() {
+    let disk = MemoryDisk::new();
+    let (mut wal, _) = open(&disk).unwrap();
+    commit(&mut wal, 1, &[append(1, 1..=1, 100 * 512)]);
+    let reads = std::sync::Arc::new(std::sync::Mutex::new(0));
+    let seen = reads.clone();
+    disk.set_hook(move |operation, _, _| {
+        *seen.lock().unwrap() += usize::from(operation == Operation::Read);
+        Injection::Pass
+    });
+    while wal.metrics().scrub_rounds == 0 {
+        assert_eq!(wal.scrub(512).unwrap(), []);
+    }
+    assert!(*reads.lock().unwrap() >= 100, "no read is larger than a step");
+    let (file, size) = disk.sizes().into_iter().max_by_key(|(_, size)| *size).unwrap();
+    assert!(disk.flip(&file, size / 2, 0));
+    assert_eq!(round(&mut wal, 512).len(), 1);
+}
+
+#[test]
 fn scrub_and_recovery_report_the_same_damage() {
     let (disk, wal, _) = running();
     drop(wal);
