@@ -16,6 +16,7 @@
 //!    Before a restart, the replica may have promised a leader not to campaign for some time. Extra ticks
 //!    could make it break that promise. Omitted ticks would prolong a leader's lease.
 
+mod compaction;
 mod contract;
 mod observer;
 mod quiescence;
@@ -75,6 +76,7 @@ pub struct Orderer<C: Consensus> {
     reads: Reads,
     retention: Retention,
     is_any_replica_away: bool,
+    may_retain_extra: bool,
     /// The entries up to this index have been handed to the host to be applied.
     applied: Index,
     checkpointed: Index,
@@ -113,8 +115,9 @@ impl<C: Consensus> Orderer<C> {
             leader: None,
             proposals: VecDeque::new(),
             reads: Reads::default(),
-            retention: Retention::new(limits.retain_entries, limits.retain_bytes),
+            retention: Retention::new(limits.retain_entries, limits.retain_bytes, limits.retain_extra_bytes),
             is_any_replica_away: false,
+            may_retain_extra: true,
             checkpointed: Index(0),
             written: Seq(0),
             durable: Seq(0),
@@ -140,11 +143,6 @@ impl<C: Consensus> Orderer<C> {
         if !self.is_priority_withdrawn {
             self.core.set_priority(priority);
         }
-    }
-
-    /// While a replica is away, all others retain entries for it, since any of them may lead when it returns.
-    pub fn set_any_replica_away(&mut self, is_away: bool) {
-        self.is_any_replica_away = is_away;
     }
 
     /// Makes leaders stop preferring this replica for leadership. See [`Consensus::withdraw_priority`].
@@ -205,7 +203,9 @@ impl<C: Consensus> Orderer<C> {
                 self.quiescence.wake();
             }
             Input::Retain(bytes) => {
-                self.retention.set_max_bytes(bytes.min(self.limits.retain_bytes));
+                let max_bytes = bytes.min(self.limits.retain_bytes);
+                self.retention
+                    .set_max_bytes(max_bytes, self.limits.retain_extra_bytes.min(bytes - max_bytes));
                 self.on_event(Event::Compact(self.checkpointed), out);
             }
             Input::Shed => {
@@ -305,21 +305,6 @@ impl<C: Consensus> Orderer<C> {
             Event::Receive { .. } | Event::SnapshotReady { .. } | Event::SnapshotSent { .. } => {}
         }
         self.step_core(event, out);
-    }
-
-    /// Returns the index up to which the log need not be retained.
-    fn retention_floor(&mut self) -> Index {
-        let floor = self.retention.floor();
-        let Some(ticks) = self.limits.retain_unneeded_ticks else { return floor };
-        // A group quiesces only when its replicas have all entries, and then counts no ticks.
-        let unneeded =
-            self.retention.unneeded_up_to(self.now, self.applied, if self.is_resting() { 0 } else { ticks });
-        match self.is_any_replica_away {
-            true => floor,
-            false => {
-                self.core.status().peers.iter().map(|peer| peer.matched).fold(unneeded, Index::min).max(floor)
-            }
-        }
     }
 
     fn tick(&mut self, out: &mut Outputs<C>) {

@@ -32,9 +32,12 @@ pub struct Limits {
     /// The maximum number of applied entries that are retained for lagging followers.
     pub retain_entries: usize,
     pub retain_bytes: usize,
+    /// The bytes beyond `retain_bytes` that a leader retains for a follower that lacks them, while no replica
+    /// is away. It needs `retain_unneeded_ticks`.
+    pub retain_extra_bytes: usize,
     /// Ticks for which entries are retained although no replica is known to lack them. Only the leader knows
     /// who lags, so a new leader must still have the entries of this period. With `None`, they stay as long
-    /// as the two limits above allow.
+    /// as `retain_entries` and `retain_bytes` allow.
     pub retain_unneeded_ticks: Option<u64>,
     /// Ticks between two checks of whether the group's membership matches the desired one (`Input::Target`).
     /// The orderer lowers it to half an election timeout.
@@ -58,6 +61,7 @@ impl Default for Limits {
             max_reads: 100_000,
             retain_entries: 5_000,
             retain_bytes: 16 << 20,
+            retain_extra_bytes: 0,
             retain_unneeded_ticks: None,
             reconcile_ticks: 10,
             transfer_ticks: 300,
@@ -86,9 +90,9 @@ pub enum Input<M> {
     /// While it is [suspended](crate::cluster::Action::Suspend), a replica ignores its peers.
     Suspend(bool),
     /// Retains at most this many bytes of applied entries from now on, and never more than
-    /// [`Limits::retain_bytes`].
+    /// the [`Limits`] allow.
     Retain(usize),
-    /// Stops retaining the oldest three quarters of the applied entries that are kept for lagging followers,
+    /// Stops retaining the extra entries for lagging followers, and the oldest three quarters of the others,
     /// because the log is short of space. The limits for future entries stay the same.
     Shed,
 }

@@ -14,6 +14,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use quorate_budget::Charge;
 use quorate_group::Orderer;
 use quorate_group::orderer::{Input, Output};
 use quorate_protocol::{Consensus, Effect, Event, Index, LogId, NodeId, Random, Role, Seq};
@@ -85,6 +86,8 @@ pub struct Driver<C: Core> {
     /// The log index of a requested rebuild, which makes this replica the only voter. The rebuild is
     /// postponed until no log write is in progress and the machine is idle.
     rebuild: Option<Index>,
+    /// The extra entries that the last compaction has retained for lagging followers.
+    extra_log: Charge,
 }
 
 impl<C: Core> Work for Driver<C> {
@@ -161,6 +164,7 @@ impl<C: Core> Driver<C> {
         let ticks =
             Ticks::begin(replica.node.config.read_lease_drift_percent.is_some(), replica.ticks_per_batch());
         Driver {
+            extra_log: replica.node.accounts.extra_log.charge(0),
             replica,
             orderer,
             machine,
@@ -195,13 +199,18 @@ impl<C: Core> Driver<C> {
         }
         match input {
             Input::Core(Event::Compact(_)) if self.replica.holds_log() => {}
-            Input::Core(Event::Compact(_)) => {
-                self.orderer.set_any_replica_away(self.replica.is_any_replica_away());
-                self.step(input);
-            }
+            Input::Core(Event::Compact(_)) => self.compact(input),
             Input::Core(Event::SnapshotReady { to, .. }) => self.offer_image(to, input),
             _ => self.step(input),
         }
+    }
+
+    fn compact(&mut self, input: Input<C::Message>) {
+        self.extra_log.resize(0);
+        self.orderer.set_may_retain_extra(self.extra_log.account().room() > 0);
+        self.orderer.set_any_replica_away(self.replica.is_any_replica_away());
+        self.step(input);
+        self.extra_log.resize(self.orderer.extra_retained_bytes());
     }
 
     /// Tells the core that a snapshot is ready for a peer, and drops the snapshot unless the core sends it.

@@ -52,6 +52,7 @@ pub fn limits(group: GroupId, leads_first: bool, env: &Env) -> Limits {
         max_reads: swarm.limits.reads,
         retain_entries: swarm.retain_entries,
         retain_bytes: 1 << 20,
+        retain_extra_bytes: 3 << 20,
         retain_unneeded_ticks: Some(0),
         reconcile_ticks: swarm.heartbeat_ticks.into(),
         transfer_ticks: if env.plant == Some(Plant::RemovalWithoutTransfer) { 0 } else { 3 * election },

@@ -32,6 +32,12 @@ const SMALL_ENTRY_BYTES: usize = 256;
 /// A group retains entries for lagging followers up to the memory limit divided by this number.
 const RETAINED_DIVISOR: u64 = 128;
 
+/// For a follower that is running and lags further, a leader retains this many times as much in addition.
+const EXTRA_RETAINED_FACTOR: usize = 3;
+
+/// With more, the retained entries would be too large to be rewritten at the end of the log.
+const MAX_EXTRA_RETAINED_BYTES: usize = 32 << 20;
+
 /// A replica with its tasks.
 pub struct RunningGroup {
     pub replica: Arc<Replica>,
@@ -170,15 +176,16 @@ fn ticks(ms: u64) -> u32 {
 /// fall behind.
 fn limits(config: &Config, is_first: bool, is_first_leader: bool) -> Limits {
     let retain_entries = usize::try_from(config.snapshot_count).unwrap_or(usize::MAX);
+    let retain_bytes =
+        Limits::default().retain_bytes.min((config.memory_limit().0 / RETAINED_DIVISOR) as usize);
     let election_ticks = ticks(config.election_timeout_ms);
     let resting = Resting { idle_ticks: ticks(IDLE_MS).into(), answer_ticks: (election_ticks / 2).into() };
     Limits {
         request_ticks: ticks(config.request_timeout.as_millis() as u64 + 2 * config.election_timeout_ms)
             .into(),
         retain_entries,
-        retain_bytes: Limits::default()
-            .retain_bytes
-            .min((config.memory_limit().0 / RETAINED_DIVISOR) as usize),
+        retain_bytes,
+        retain_extra_bytes: MAX_EXTRA_RETAINED_BYTES.min(EXTRA_RETAINED_FACTOR * retain_bytes),
         retain_unneeded_ticks: Some(u64::from(checkpoint::RETAINED_TIMEOUTS * election_ticks)),
         single_voter_ticks: 4 * election_ticks,
         // The randomized election timeout is at most `2 * election_ticks`. With that many extra ticks, the
@@ -200,7 +207,7 @@ fn with_cache_retention(cluster: &Cluster, replica: &Replica, limits: Limits) ->
     };
     let most = cluster.node.config.wal_segment_bytes.saturating_mul(MAX_PINNED_SEGMENTS as u64) / 2;
     let retain_bytes = usize::try_from(most.min(cache.settings.quota_bytes / 10)).unwrap_or(usize::MAX);
-    Limits { retain_bytes, retain_entries: retain_bytes / SMALL_ENTRY_BYTES, ..limits }
+    Limits { retain_bytes, retain_extra_bytes: 0, retain_entries: retain_bytes / SMALL_ENTRY_BYTES, ..limits }
 }
 
 #[cfg(test)]
