@@ -192,6 +192,16 @@ impl<T> Waiters<T> {
         waiting.iter().filter_map(is_sent_to_other).collect()
     }
 
+    /// Records that these requests are sent to a leader now.
+    pub fn set_leader(&self, numbers: impl Iterator<Item = u64>, leader: u64) {
+        let mut waiting = self.waiting.lock();
+        for number in numbers {
+            if let Some((sent, _)) = waiting.get_mut(&number) {
+                sent.leader = leader;
+            }
+        }
+    }
+
     /// Delivers outcomes, given as pairs of request number and outcome. Those that nobody waits for are
     /// dropped.
     pub fn complete(&self, values: impl IntoIterator<Item = (u64, T)>) {
@@ -310,5 +320,15 @@ mod tests {
         waiters.close();
         let late = register(0).expect("it fails by its outcome");
         assert_eq!(arrived(0), [(running, None), (late, None)]);
+    }
+
+    #[test]
+    fn a_request_that_was_only_queued_is_not_lost_with_a_former_leader() {
+        let waiters = Waiters::<()>::new(1, 10);
+        let inbox = Arc::new(Inbox::new(Arc::default()));
+        let [early, late, _queued] = [(); 3].map(|()| waiters.register_batched(0, &inbox).expect("room"));
+        waiters.set_leader([early].into_iter(), 7);
+        waiters.set_leader([late].into_iter(), 8);
+        assert_eq!(waiters.sent_to_others(waiters.next(), 8), [early]);
     }
 }

@@ -126,7 +126,7 @@ impl<T> Proposer<T> {
         Ok(Ticket { proposer: self, waiter, deadline })
     }
 
-    /// Registers a proposal without submitting it: the caller submits it to the orderer, as part of a batch.
+    /// Registers a proposal without submitting it: see [`propose_batched`](Self::propose_batched).
     /// The outcome arrives in `inbox`, and should be passed to [`result`](Self::result).
     ///
     /// # Errors
@@ -136,9 +136,16 @@ impl<T> Proposer<T> {
         bytes: u64,
         inbox: &Arc<Inbox<Proposed<T>>>,
     ) -> Result<Origin, RequestError> {
-        let request =
-            self.waiters.register_batched(self.sent(bytes), inbox).ok_or(RequestError::Overloaded)?;
+        let unsent = Sent { leader: 0, bytes };
+        let request = self.waiters.register_batched(unsent, inbox).ok_or(RequestError::Overloaded)?;
         Ok(Origin { member: self.replica.member(), request })
+    }
+
+    /// Submits registered proposals, each with its request number. Only from now on can they be lost with a
+    /// leader.
+    pub fn propose_batched(&self, proposals: Vec<(u64, Bytes)>) {
+        self.waiters.set_leader(proposals.iter().map(|(request, _)| *request), self.sent(0).leader);
+        self.replica.orderer().propose(proposals.into_iter().map(|(_, entry)| entry).collect());
     }
 
     fn sent(&self, bytes: u64) -> Sent {

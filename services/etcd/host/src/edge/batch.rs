@@ -22,6 +22,7 @@
 
 mod apart;
 mod inline;
+mod window;
 
 use std::sync::Arc;
 
@@ -30,11 +31,9 @@ use http::{Extensions, HeaderMap};
 use prost::Message;
 use quorate_api::ApiError;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_budget::FairQueue;
 pub use quorate_egress::Rope;
 use quorate_egress::encode;
 use quorate_keyspace::LockWait;
-use quorate_keyspace::request::peek_origin;
 use quorate_kv::{Command, Principal};
 use quorate_protocol::ReadId;
 use tokio::sync::Notify;
@@ -42,6 +41,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use self::inline::{Inline, is_small, is_small_range};
+use self::window::Window;
 use super::closing;
 use super::counting::CountedReply;
 pub use super::reply::Reply;
@@ -112,8 +112,8 @@ pub struct Batch<R: Reply> {
     group: Arc<KeyspaceReplica>,
     /// The metrics of each `Method`.
     rpcs: [Arc<Rpc>; Method::ALL.len()],
-    /// Encoded writes, to be proposed by the next call of `run`.
-    proposals: FairQueue<Bytes>,
+    /// Encoded writes, to be proposed by `run`.
+    proposals: Window,
     /// Linearizable reads for which the next call of `run` will ask the leader to confirm its commit index.
     unconfirmed: Vec<(Call<R>, Read)>,
     /// Reads that need no confirmation, to be answered by the next call of `run`.
@@ -143,7 +143,7 @@ impl<R: Reply> Batch<R> {
             service: Service::new(Arc::clone(&group)),
             rpcs,
             group,
-            proposals: FairQueue::default(),
+            proposals: Window::default(),
             unconfirmed: Vec::new(),
             serializable: Vec::new(),
             writing: ByNumber::default(),
@@ -217,7 +217,7 @@ impl<R: Reply> Batch<R> {
         match self.group.prepare_proposal(&call.principal, &command, &self.proposed) {
             Ok((number, data)) => {
                 self.group.node.metrics.pending.inc();
-                self.proposals.push(data, call.reply.memory().accounts.requests.used() as u64);
+                self.proposals.push((number, data), call.reply.memory().accounts.requests.used() as u64);
                 self.writing.insert(number, call);
             }
             Err(error) => call.reply.send(Err(error.into())),
@@ -261,29 +261,37 @@ impl<R: Reply> Batch<R> {
     /// Returns true if no call is queued or in progress.
     pub fn is_idle(&self) -> bool {
         !self.is_waiting()
-            && self.proposals.is_empty()
+            && !self.proposals.has_queued()
             && self.reads == 0
             && Arc::strong_count(&self.apart) == 1
     }
 
-    /// Submits new calls and answers completed ones. New writes stay queued while they are too far ahead of
-    /// the replica's checkpoints. The connections then take turns.
+    /// Submits new calls and answers completed ones.
     pub fn run(&mut self) {
-        if !self.proposals.is_empty() {
-            let replica = &self.group.replica;
-            let now_ms = self.group.node.now_ms();
-            let admitted = self.proposals.take(|it| replica.unsaved.admit(it.len() as u64, now_ms));
-            if !admitted.is_empty() {
-                replica.orderer().propose(admitted);
-            }
-        }
+        self.propose();
         if !self.unconfirmed.is_empty() {
             self.confirm();
         }
-        self.answer_writes();
+        if self.answer_writes() {
+            self.propose();
+        }
         self.answer_confirmed();
         let serializable = std::mem::take(&mut self.serializable);
         self.answer_reads(serializable);
+    }
+
+    /// Proposes new writes. They stay queued while the window is full, or while they are too far ahead of the
+    /// replica's checkpoints. The connections then take turns.
+    fn propose(&mut self) {
+        if self.proposals.has_queued() {
+            let replica = &self.group.replica;
+            let now_ms = self.group.node.now_ms();
+            let admit = |bytes| replica.unsaved.admit(bytes, now_ms);
+            let admitted = self.proposals.take(replica.leadership.round(), now_ms, admit);
+            if !admitted.is_empty() {
+                self.group.proposer.propose_batched(admitted);
+            }
+        }
     }
 
     /// Requests one confirmation of the leader's commit index for all new linearizable reads.
@@ -303,16 +311,20 @@ impl<R: Reply> Batch<R> {
         }
     }
 
-    fn answer_writes(&mut self) {
+    /// Returns true if any outcome has arrived.
+    fn answer_writes(&mut self) -> bool {
         self.proposed.take_all(&mut self.proposed_now);
+        let has_outcomes = !self.proposed_now.is_empty();
         let answering = self.group.answering();
         for (number, outcome) in self.proposed_now.drain(..) {
             let Some(Call { reply, deadline, .. }) = self.writing.remove(&number) else { continue };
+            self.proposals.release(number);
             self.group.node.metrics.pending.dec();
             let waited = outcome.map_or(Waited::Stopped, Waited::Done);
             let applied = self.group.proposal_result(waited, deadline).map_err(Status::from);
             reply.send(applied.and_then(|applied| written(answering, applied)).map(encode));
         }
+        has_outcomes
     }
 
     fn answer_confirmed(&mut self) {
@@ -385,6 +397,7 @@ impl<R: Reply> Batch<R> {
         let group = &self.group;
         let is_over = |call: &mut Call<R>| now >= call.deadline.at || call.reply.is_cancelled();
         for (number, mut call) in self.writing.extract_if(|_, call| is_over(call)) {
+            self.proposals.release(number);
             group.proposer.forget(number);
             group.node.metrics.pending.dec();
             if !call.reply.is_cancelled()
@@ -393,9 +406,7 @@ impl<R: Reply> Batch<R> {
                 call.reply.send(Err(error.into()));
             }
         }
-        let is_waiting =
-            |data: &Bytes| peek_origin(data).is_ok_and(|(_, number)| self.writing.contains_key(&number));
-        self.proposals.retain(is_waiting);
+        self.proposals.retain(|number| self.writing.contains_key(&number));
         for reads in self.confirming.values_mut() {
             for (mut call, _) in reads.extract_if(.., |(call, _)| is_over(call)) {
                 self.reads -= 1;
