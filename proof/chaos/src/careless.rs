@@ -31,6 +31,9 @@ const CAP_BYTES: u64 = 1 << 30;
 const LAUNCHER: &str = "setsid setpriv --pdeathsig=KILL env --unset=MALLOC_ARENA_MAX ETCD_MEMORY_LIMIT=768MiB \
     ETCD_AUTO_COMPACTION_RETENTION=20s";
 
+/// The members' default. Other tests have far smaller segments, which one commit of this load would exceed.
+const SEGMENT_FLAG: &str = "--wal-segment-bytes=67108864";
+
 /// Careless clients must not keep the threads of modest ones from running, and those with hundreds of threads
 /// must not starve those with one. The share of this process as a whole does not depend on these values.
 const NICENESS: i32 = 8;
@@ -107,7 +110,7 @@ pub fn run(options: &Options, careless: &Careless, mut print: impl FnMut(&str)) 
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
         .expect("the limit of open files is raised");
-    let mut testbed = Testbed::start(options, MEMBERS, &Vec::from_iter(LAUNCHER.split(' ')));
+    let mut testbed = Testbed::start(options, MEMBERS, &Vec::from_iter(LAUNCHER.split(' ')), &[SEGMENT_FLAG]);
     let services = services::create(&testbed).expect("the services are created");
     let mut random = Random::new(options.plan.seed);
     let mut offenders = Vec::new();

@@ -85,7 +85,7 @@ pub fn run(options: &Options, print: impl FnMut(&str)) -> Vec<Violation> {
 
 /// Like [`run`], with a shell command that runs as an application, and whose audit must succeed.
 pub fn run_with(options: &Options, application: Option<&str>, mut print: impl FnMut(&str)) -> Vec<Violation> {
-    let mut testbed = Testbed::start(options, MEMBERS, &[]);
+    let mut testbed = Testbed::start(options, MEMBERS, &[], &[]);
     let services = services::create(&testbed).expect("the services are created");
     let mut application = application.map(|it| Application::start(&testbed, it).expect("an application"));
     let load = Load::start(&testbed, &services);

@@ -44,8 +44,9 @@ pub struct Testbed {
 }
 
 impl Testbed {
-    /// Starts at most [`MEMBERS`] members, with the words of `launcher` before their program.
-    pub fn start(options: &Options, members: usize, launcher: &[&str]) -> Testbed {
+    /// Starts at most [`MEMBERS`] members, with the words of `launcher` before their program, and `flags`
+    /// before those of `options`.
+    pub fn start(options: &Options, members: usize, launcher: &[&str], flags: &[&str]) -> Testbed {
         let has_amqp = has_flag(&options.binary, "--listen-amqp-urls");
         let mut setup = Setup {
             client_scheme: "https",
@@ -58,6 +59,7 @@ impl Testbed {
                 .flag("--bcrypt-cost=4")
                 .flag("--client-cert-auth")
         };
+        setup.flags.extend(flags.iter().map(|flag| flag.to_string()));
         setup.flags.extend_from_slice(&options.flags);
         let mut testbed = Testbed {
             machines: Vec::new(),
