@@ -106,6 +106,14 @@ impl From<DataFusionError> for Error {
     }
 }
 
+const MISPLACED_SUBQUERY: &str = "IN or EXISTS with a subquery cannot run at this place of the query: move it \
+    into WHERE, HAVING or the condition of an inner join";
+
+fn is_misplaced_subquery(cause: &str) -> bool {
+    let expression = cause.strip_prefix("Physical plan does not support logical expression ");
+    expression.is_some_and(|it| it.starts_with("InSubquery") || it.starts_with("Exists"))
+}
+
 impl From<&DataFusionError> for Error {
     fn from(error: &DataFusionError) -> Self {
         match error.find_root() {
@@ -118,6 +126,9 @@ impl From<&DataFusionError> for Error {
                 Error::Engine(mismatch.cause.clone())
             }
             DataFusionError::ResourcesExhausted(cause) => Error::Memory(cause.clone()),
+            DataFusionError::NotImplemented(cause) if is_misplaced_subquery(cause) => {
+                Error::Engine(MISPLACED_SUBQUERY.into())
+            }
             _ => Error::Engine(error.strip_backtrace()),
         }
     }

@@ -7,12 +7,13 @@
 //! | `reduce_groups` | leaves out the groups of a subquery that its join cannot match |
 //! | `join_order` | the order of inner joins |
 //! | `equi_join` | the algorithm of one join, and the side that it holds in memory |
-//! | `fence`, `cross_join` | the guards |
+//! | `fence`, `cross_join`, `join_keys` | the guards |
 
 mod cross_join;
 mod equi_join;
 mod estimate;
 pub mod fence;
+mod join_keys;
 mod join_order;
 mod reduce_groups;
 mod semi_join;
@@ -34,6 +35,7 @@ use self::cross_join::GuardedCrossJoinElimination;
 use self::equi_join::{Algorithms, EquiJoin};
 use self::estimate::estimate;
 use self::fence::fence_join;
+use self::join_keys::GuardedKeyExtraction;
 use self::join_order::JoinGraph;
 use self::reduce_groups::reduce_groups;
 use self::semi_join::PushDownSemiJoin;
@@ -43,8 +45,12 @@ use crate::plan::Plan;
 /// Adds the rules to a session.
 pub fn install(state: SessionStateBuilder, joins: Arc<PlanJoins>) -> SessionStateBuilder {
     let mut logical = Optimizer::new().rules;
-    for rule in logical.iter_mut().filter(|rule| rule.name() == GuardedCrossJoinElimination.name()) {
-        *rule = Arc::new(GuardedCrossJoinElimination);
+    let guards: [Arc<dyn OptimizerRule + Send + Sync>; 2] =
+        [Arc::new(GuardedCrossJoinElimination), Arc::new(GuardedKeyExtraction)];
+    for rule in &mut logical {
+        if let Some(guard) = guards.iter().find(|guard| guard.name() == rule.name()) {
+            *rule = Arc::clone(guard);
+        }
     }
     logical.push(Arc::new(PushDownSemiJoin));
     let mut physical = PhysicalOptimizer::new().rules;

@@ -109,7 +109,25 @@ fn varied_queries() -> Vec<String> {
 }
 
 /// Queries that DataFusion's own plans answer wrongly, each with its rows.
-const PITFALLS: [(&str, &str); 11] = [
+const PITFALLS: [(&str, &str); 19] = [
+    (
+        "WITH t AS (SELECT id, nullif(id, 1) AS k FROM orders) \
+         SELECT count(*) FROM t a JOIN t b ON a.id IS NOT DISTINCT FROM b.id WHERE a.k = b.k",
+        "5",
+    ),
+    ("SELECT id FROM orders WHERE (id > 1) IS DISTINCT FROM true AND id = 1", "1"),
+    (
+        "SELECT id FROM orders WHERE id < 3 AND NOT id IS NOT DISTINCT FROM 1 AND id > 0 OR id = 5 ORDER BY 1",
+        "2 5",
+    ),
+    ("SELECT count(*) FROM orders WHERE 9 NOT IN (SELECT nullif(n, 0) FROM lines WHERE n < 3)", "0"),
+    ("SELECT id FROM orders WHERE 0 IN (SELECT count(*) FROM lines WHERE n = id AND n < 5)", "5"),
+    ("SELECT id FROM orders WHERE 0 NOT IN (SELECT count(*) FROM lines WHERE n = id AND n < 1)", "0"),
+    ("SELECT count(*) FROM orders WHERE EXISTS (SELECT max(n) FROM lines WHERE n = id AND n < 2)", "6"),
+    (
+        "SELECT id FROM orders WHERE EXISTS (SELECT 1 FROM lines WHERE n = id AND n < 5 HAVING count(*) = 0)",
+        "5",
+    ),
     (
         "SELECT count(*) FROM orders a JOIN orders b ON a.id = b.id \
          AND (a.id NOT IN (SELECT nullif(n, 0) FROM lines WHERE n < 3) OR b.id = 4)",
@@ -159,6 +177,25 @@ fn check_pitfalls(run: impl Fn(&str) -> String) {
 fn nulls_and_constants_give_the_standard_answers() {
     check_pitfalls(run);
     check_pitfalls(|query| run(&format!("SET datafusion.optimizer.prefer_hash_join = false; {query}")));
+}
+
+#[test]
+fn a_subquery_that_cannot_run_is_refused_with_a_remedy() {
+    let refusals = [
+        ("SELECT id IN (SELECT n FROM lines) FROM orders", "move it into WHERE"),
+        (
+            "SELECT id FROM orders FULL JOIN lines ON id = n AND of NOT IN (SELECT id FROM orders)",
+            "into WHERE",
+        ),
+        (
+            "SELECT id FROM orders WHERE 0 IN (SELECT * FROM (SELECT count(*) AS c FROM lines WHERE n = id))",
+            "write it as a scalar subquery",
+        ),
+    ];
+    for (query, remedy) in refusals {
+        let said = tables().run(&[&["sql", query], &TABLES[..]].concat());
+        assert!(!said.is_success && format!("{said:?}").contains(remedy), "{said:?}");
+    }
 }
 
 const AS_WRITTEN: &str = "SET datafusion.optimizer.join_reordering = false;";

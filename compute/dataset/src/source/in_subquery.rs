@@ -1,5 +1,5 @@
 //! Gives `x IN (SELECT …)` in a condition its third value: null, if nothing matches and a null is involved.
-//! DataFusion knows that only for an uncorrelated `NOT IN` that all rows of a filter must meet.
+//! DataFusion knows that only for an uncorrelated `NOT IN` on a column that all rows of a filter must meet.
 
 use std::sync::Arc;
 
@@ -10,6 +10,8 @@ use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{
     BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, lit, when,
 };
+
+use crate::source::single_row;
 
 /// What a filter does with the value of a part of its condition.
 #[derive(Clone, Copy, PartialEq)]
@@ -41,6 +43,9 @@ pub fn respect_nulls(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 fn rewrite(expression: Expr, role: Role) -> Result<Transformed<Expr>> {
+    if let Some(scalar) = single_row::to_scalar(&expression)? {
+        return Ok(Transformed::yes(scalar));
+    }
     let role_of_operands = match &expression {
         Expr::InSubquery(within) if !is_exact(within, role) => {
             return three_valued(within.clone()).map(Transformed::yes);
@@ -56,7 +61,11 @@ fn is_exact(within: &InSubquery, role: Role) -> bool {
     match within.negated {
         // DataFusion refuses other numbers of columns.
         _ if within.subquery.subquery.schema().fields().len() != 1 => true,
-        true => role == Role::Required && within.subquery.outer_ref_columns.is_empty(),
+        true => {
+            role == Role::Required
+                && within.subquery.outer_ref_columns.is_empty()
+                && within.expr.any_column_refs()
+        }
         false => role != Role::Other,
     }
 }
