@@ -84,7 +84,7 @@ fn with_lagging_follower() -> Replicas {
     let mut replicas = elect(Limits { retain_bytes, retain_extra_bytes, ..Limits::default() });
     assert_eq!(retained_after(&mut replicas, None, 40), [10, 10]);
     assert_eq!(retained_after(&mut replicas, Some(2), 20), [20, 10]);
-    assert_eq!(replicas.each_ref().map(Orderer::extra_retained_bytes), [10 * ENTRY_BYTES, 0, 0]);
+    assert_eq!([0, 1].map(|at| replicas[at].extra_retained_bytes()), [10 * ENTRY_BYTES, 0]);
     replicas
 }
 

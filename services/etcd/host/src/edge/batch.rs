@@ -396,7 +396,9 @@ impl<R: Reply> Batch<R> {
     pub fn sweep(&mut self, now: Instant) {
         let group = &self.group;
         let is_over = |call: &mut Call<R>| now >= call.deadline.at || call.reply.is_cancelled();
-        for (number, mut call) in self.writing.extract_if(|_, call| is_over(call)) {
+        let has_ended =
+            |number: &u64, call: &mut Call<R>| is_over(call) && !self.proposals.is_awaited(*number);
+        for (number, mut call) in Vec::from_iter(self.writing.extract_if(has_ended)) {
             self.proposals.release(number);
             group.proposer.forget(number);
             group.node.metrics.pending.dec();

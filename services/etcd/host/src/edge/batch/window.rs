@@ -3,6 +3,8 @@
 //! All groups share the log and the connections between members. Without a limit, one client with thousands
 //! of puts in progress would put megabytes ahead of every other client's next write, in every group.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use quorate_budget::FairQueue;
 use quorate_node::replica::waiters::ByNumber;
@@ -10,9 +12,9 @@ use quorate_node::replica::waiters::ByNumber;
 /// The last write that is admitted may exceed this.
 const MAX_PROPOSED_BYTES: usize = 2 << 20;
 
-/// A full window is emptied after this long without an outcome. Writes that were lost, or that a snapshot has
-/// covered, get none before their deadlines.
-const MAX_STALL_MS: u64 = 500;
+/// A write counts for at most this long. One that was lost, or that a snapshot has covered, gets no outcome
+/// before its deadline.
+const MAX_AGE_MS: u64 = 500;
 
 /// A write's proposal number, and its encoding.
 pub type Write = (u64, Bytes);
@@ -24,8 +26,10 @@ pub struct Window {
     /// The sizes of the proposed writes, and their sum.
     proposed: ByNumber<usize>,
     proposed_bytes: usize,
-    /// Since when the window has been full, with writes in the queue.
-    full_since_ms: Option<u64>,
+    /// The time and the number of each proposed write, oldest first. Some may have ended.
+    ages: VecDeque<(u64, u64)>,
+    /// The window is full, and the queue has noted that writes wait.
+    is_blocking: bool,
     /// The round of the leader that has got the proposed writes.
     round: u64,
 }
@@ -38,14 +42,16 @@ impl Window {
 
     /// Removes the writes that fit into the window, and whose size `admit` accepts. `round` is the leader's.
     pub fn take(&mut self, round: u64, now_ms: u64, mut admit: impl FnMut(u64) -> bool) -> Vec<Write> {
-        let Window { queue, proposed, proposed_bytes, full_since_ms, .. } = self;
-        let is_stalled = full_since_ms.is_some_and(|since_ms| now_ms >= since_ms + MAX_STALL_MS);
-        if std::mem::replace(&mut self.round, round) != round || is_stalled {
-            proposed.clear();
-            *proposed_bytes = 0;
-        } else if full_since_ms.is_some() {
+        let is_new_leader = std::mem::replace(&mut self.round, round) != round;
+        while let Some((_, number)) = self.ages.pop_front_if(|(proposed_ms, number)| {
+            is_new_leader || now_ms >= *proposed_ms + MAX_AGE_MS || !self.proposed.contains_key(number)
+        }) {
+            self.release(number);
+        }
+        if self.is_blocking {
             return Vec::new();
         }
+        let Window { queue, proposed, proposed_bytes, .. } = self;
         let taken = queue.take(|(number, write)| {
             let is_admitted = *proposed_bytes < MAX_PROPOSED_BYTES && admit(write.len() as u64);
             if is_admitted {
@@ -54,7 +60,8 @@ impl Window {
             }
             is_admitted
         });
-        *full_since_ms = (*proposed_bytes >= MAX_PROPOSED_BYTES && !queue.is_empty()).then_some(now_ms);
+        self.ages.extend(taken.iter().map(|(number, _)| (now_ms, *number)));
+        self.is_blocking = self.proposed_bytes >= MAX_PROPOSED_BYTES && self.has_queued();
         taken
     }
 
@@ -62,8 +69,14 @@ impl Window {
     pub fn release(&mut self, number: u64) {
         if let Some(bytes) = self.proposed.remove(&number) {
             self.proposed_bytes -= bytes;
-            self.full_since_ms = None;
+            self.is_blocking = false;
         }
+    }
+
+    /// Returns true if a write has room for which others wait. It must then await its outcome even if its
+    /// client has given up, since that client could otherwise send any number of writes.
+    pub fn is_awaited(&self, number: u64) -> bool {
+        self.has_queued() && self.proposed.contains_key(&number)
     }
 
     /// Removes the queued writes that have ended.
@@ -108,11 +121,21 @@ mod tests {
     #[test]
     fn lost_writes_do_not_keep_the_window_full() {
         let mut window = full();
-        assert_eq!(take(&mut window, 1, MAX_STALL_MS - 1), [0; 0]);
-        assert_eq!(take(&mut window, 1, MAX_STALL_MS), [5, 6, 7, 8]);
-        assert_eq!(take(&mut window, 2, MAX_STALL_MS), [9, 10, 11, 12]);
+        assert_eq!(take(&mut window, 1, MAX_AGE_MS - 1), [0; 0]);
+        assert_eq!(take(&mut window, 1, MAX_AGE_MS), [5, 6, 7, 8]);
+        assert_eq!(take(&mut window, 2, MAX_AGE_MS), [9, 10, 11, 12]);
         window.release(1);
-        assert_eq!(take(&mut window, 2, MAX_STALL_MS), [0; 0], "a late outcome frees nothing twice");
+        assert_eq!(take(&mut window, 2, MAX_AGE_MS), [0; 0], "a late outcome frees nothing twice");
+    }
+
+    #[test]
+    fn lost_writes_end_although_later_ones_get_outcomes() {
+        let mut window = full();
+        window.release(4);
+        assert_eq!(take(&mut window, 1, MAX_AGE_MS - 1), [5]);
+        window.release(5);
+        assert_eq!(take(&mut window, 1, MAX_AGE_MS), [6, 7, 8, 9]);
+        assert_eq!([3, 6, 10].map(|number| window.is_awaited(number)), [false, true, false]);
     }
 
     #[test]
