@@ -109,7 +109,29 @@ fn varied_queries() -> Vec<String> {
 }
 
 /// Queries that DataFusion's own plans answer wrongly, each with its rows.
-const PITFALLS: [(&str, &str); 19] = [
+const PITFALLS: [(&str, &str); 25] = [
+    (
+        "SELECT id FROM orders WHERE (nullif(id, 3) > 1) IS DISTINCT FROM (id > 1) IS FALSE ORDER BY 1",
+        "0 1 2 4 5",
+    ),
+    (
+        "SELECT id FROM orders WHERE 1 IN (SELECT 1 FROM lines WHERE n = id AND n < 5 HAVING count(*) < 1)",
+        "5",
+    ),
+    ("SELECT id FROM orders WHERE 1 <= ALL (SELECT count(*) FROM lines WHERE n = id AND n < 1)", "0"),
+    (
+        "SELECT id, (SELECT 7 FROM lines WHERE n = id AND n < 1 HAVING count(*) = 0) AS c FROM orders \
+         ORDER BY 1 LIMIT 2",
+        "0, 1,7",
+    ),
+    (
+        "SELECT id FROM orders WHERE EXISTS (SELECT 1 FROM lines WHERE of = id HAVING min(n) >= 2 * id LIMIT 1)",
+        "0",
+    ),
+    (
+        "SELECT count(*) FROM orders WHERE coalesce(9, id) NOT IN (SELECT nullif(n, 0) FROM lines WHERE n < 3)",
+        "0",
+    ),
     (
         "WITH t AS (SELECT id, nullif(id, 1) AS k FROM orders) \
          SELECT count(*) FROM t a JOIN t b ON a.id IS NOT DISTINCT FROM b.id WHERE a.k = b.k",

@@ -7,8 +7,10 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, lit, when,
+    BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Projection,
+    Subquery, lit, when,
 };
 
 use crate::source::single_row;
@@ -37,13 +39,28 @@ pub fn respect_nulls(plan: LogicalPlan) -> Result<LogicalPlan> {
             }
             Ok(condition.update_data(|it| LogicalPlan::Join(Join { filter: Some(it), ..join })))
         }
+        LogicalPlan::Projection(Projection { expr, input, .. }) if expr.iter().any(has_scalar_subquery) => {
+            let columns = expr.into_iter().map(|column| {
+                let name = NamePreserver::new_for_projection().save(&column);
+                let of_part = |part| {
+                    Ok(single_row::rewrite(&part, false)?.map_or(Transformed::no(part), Transformed::yes))
+                };
+                Ok(name.restore(column.transform_up(of_part)?.data))
+            });
+            let projection = Projection::try_new(columns.collect::<Result<_>>()?, input)?;
+            Ok(Transformed::yes(LogicalPlan::Projection(projection)))
+        }
         node => Ok(Transformed::no(node)),
     };
     plan.transform_up_with_subqueries(of_node).data()
 }
 
+fn has_scalar_subquery(expression: &Expr) -> bool {
+    expression.exists(|part| Ok(matches!(part, Expr::ScalarSubquery(_)))).unwrap_or(false)
+}
+
 fn rewrite(expression: Expr, role: Role) -> Result<Transformed<Expr>> {
-    if let Some(scalar) = single_row::to_scalar(&expression)? {
+    if let Some(scalar) = single_row::rewrite(&expression, role != Role::Other)? {
         return Ok(Transformed::yes(scalar));
     }
     let role_of_operands = match &expression {
@@ -64,7 +81,7 @@ fn is_exact(within: &InSubquery, role: Role) -> bool {
         true => {
             role == Role::Required
                 && within.subquery.outer_ref_columns.is_empty()
-                && within.expr.any_column_refs()
+                && matches!(*within.expr, Expr::Column(_))
         }
         false => role != Role::Other,
     }
