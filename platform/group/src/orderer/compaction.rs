@@ -11,12 +11,12 @@ impl<C: Consensus> Orderer<C> {
         self.is_any_replica_away = is_away;
     }
 
-    /// Sets whether the member has the memory for [`Limits::retain_extra_bytes`].
+    /// Sets whether the member has the memory for `Limits::retain_extra_bytes`.
     pub fn set_may_retain_extra(&mut self, may_retain: bool) {
         self.may_retain_extra = may_retain;
     }
 
-    /// Returns how much of [`Limits::retain_extra_bytes`] is in use.
+    /// Returns how much of `Limits::retain_extra_bytes` is in use.
     pub fn extra_retained_bytes(&self) -> usize {
         self.retention.extra_bytes_after(self.core.status().base.index)
     }
