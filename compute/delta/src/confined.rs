@@ -16,13 +16,20 @@ use url::Url;
 #[derive(Clone)]
 pub struct Confined {
     pub engine: Arc<dyn Engine>,
-    /// Ends with a slash.
+    /// Ends with a slash, and has no symbolic links.
     pub root: Url,
 }
 
 impl Confined {
-    fn check(&self, file: &Url) -> KernelResult<()> {
-        if file.as_str().starts_with(self.root.as_str()) {
+    /// Fails for a file outside the root, also if a symbolic link leads there.
+    pub fn check(&self, file: &Url) -> KernelResult<()> {
+        let local =
+            file.to_file_path().ok().filter(|_| file.scheme() == "file" && self.root.scheme() == "file");
+        let is_inside = match local.and_then(|path| path.canonicalize().ok()) {
+            Some(path) => self.root.to_file_path().is_ok_and(|root| path.starts_with(root)),
+            None => file.as_str().starts_with(self.root.as_str()),
+        };
+        if is_inside {
             return Ok(());
         }
         Err(KernelError::unsupported(format!(
@@ -57,7 +64,10 @@ impl Engine for Confined {
 impl StorageHandler for Confined {
     fn list_from(&self, path: &Url) -> KernelResult<KernelResultIteratorStatic<FileMeta>> {
         self.check(path)?;
-        self.engine.storage_handler().list_from(path)
+        let confined = self.clone();
+        let checked =
+            move |file: KernelResult<FileMeta>| file.and_then(|it| confined.check(&it.location).map(|()| it));
+        Ok(Box::new(self.engine.storage_handler().list_from(path)?.map(checked)))
     }
 
     fn read_files(&self, files: Vec<FileSlice>) -> KernelResult<KernelResultIteratorStatic<Bytes>> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arrow::array::{BooleanArray, RecordBatch};
@@ -11,14 +11,18 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::Schema;
 use delta_kernel::engine::arrow_conversion::TryIntoArrow;
 use delta_kernel::engine::arrow_data::EngineDataArrowExt;
+use delta_kernel::engine::arrow_utils::{RowIndexBuilder, fixup_parquet_read, parquet_read_plan};
 use delta_kernel::scan::Scan;
 use delta_kernel::scan::state::{ScanFile, transform_to_logical};
 use delta_kernel::schema::MetadataColumnSpec;
-use delta_kernel::{Engine, FileMeta, Snapshot, SnapshotRef};
+use delta_kernel::table_features::ColumnMappingMode;
+use delta_kernel::{Snapshot, SnapshotRef};
 use delta_kernel_default_engine::DefaultEngineBuilder;
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
+use parquet::arrow::ProjectionMask;
 use quorate_filesystem::{is_in_bucket, names_in};
+use quorate_reader::ParquetFile;
 use url::Url;
 
 use crate::condition::Condition;
@@ -43,7 +47,7 @@ pub struct DataFile {
 }
 
 pub struct Table {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Confined>,
     snapshot: SnapshotRef,
 }
 
@@ -65,7 +69,13 @@ impl Table {
         let engine = Arc::new(DefaultEngineBuilder::new(store).build());
         let engine = Arc::new(Confined { engine, root: root.clone() });
         let builder = version.into_iter().fold(Snapshot::builder_for(&root), |it, at| it.at_version(at));
-        let snapshot = builder.build(&*engine)?;
+        let snapshot = builder.build(&*engine).map_err(|error| match error.to_string() {
+            cause if cause.contains("with_max_catalog_version") => {
+                "it has the feature catalogManaged, so only its catalog knows its latest version".into()
+            }
+            cause => format!("_delta_log: {cause}"),
+        })?;
+        check_settings(&snapshot)?;
         // The features for reading are checked when a scan is built.
         snapshot.clone().scan_builder().build()?;
         Ok(Table { engine, snapshot })
@@ -120,6 +130,17 @@ impl Table {
         Ok(())
     }
 
+    /// Returns the path of a file, unless that is outside the table's folder.
+    fn path_of(&self, file: &Url) -> Result<PathBuf> {
+        self.engine.check(file)?;
+        // This refuses a `..` that is hidden by escapes.
+        let key = object_store::path::Path::from_url_path(file.path())?;
+        Ok(match file.host_str() {
+            Some(bucket) => format!("{}://{bucket}/{key}", file.scheme()).into(),
+            None => file.to_file_path().map_err(|()| "its name makes no path")?,
+        })
+    }
+
     fn read_file(
         &self,
         scan: &Scan,
@@ -128,14 +149,19 @@ impl Table {
     ) -> Result<ControlFlow<()>> {
         let engine = &*self.engine;
         let root = self.snapshot.table_root();
-        let location = root.join(&file.path)?;
+        let path = self.path_of(&root.join(&file.path)?)?;
         // A deletion vector ends with the last deleted row.
         let mut are_kept = file.dv_info.get_selection_vector(engine, root)?.map(Vec::into_iter);
-        let meta = FileMeta { location, last_modified: file.modification_time, size: file.size.try_into()? };
+        // The kernel's own reader takes INT96 for nanoseconds, in which years after 2261 wrap around.
+        let stored = ParquetFile::open(&path, file.size.try_into()?).map_err(|error| error.cause)?;
         let physical = scan.physical_schema();
-        for data in engine.parquet_handler().read_parquet_files(&[meta], physical.clone(), None)? {
+        let (order, mask) = parquet_read_plan(physical, stored.footer())?;
+        let mut indexes = RowIndexBuilder::new(stored.footer().metadata().row_groups()).build()?;
+        for rows in stored.batches(mask.unwrap_or_else(ProjectionMask::all)) {
+            let rows = rows.map_err(|error| error.cause)?;
+            let data = Box::new(fixup_parquet_read(rows, &order, Some(&mut indexes), None, Some(physical))?);
             let data =
-                transform_to_logical(engine, data?, physical, scan.logical_schema(), file.transform.clone())?;
+                transform_to_logical(engine, data, physical, scan.logical_schema(), file.transform.clone())?;
             let mut rows = data.try_into_record_batch()?;
             rows.remove_column(rows.schema().index_of(ROW_INDEX)?);
             if let Some(are_kept) = &mut are_kept {
@@ -147,5 +173,25 @@ impl Table {
             }
         }
         Ok(ControlFlow::Continue(()))
+    }
+}
+
+/// Refuses settings that the kernel would ignore, so that it would find none of the columns.
+fn check_settings(snapshot: &Snapshot) -> Result<()> {
+    const MODE: &str = "delta.columnMapping.mode";
+    let settings = snapshot.table_configuration();
+    let format = settings.metadata().format_provider();
+    if !format.eq_ignore_ascii_case("parquet") {
+        return Err(format!("its files have the format {format}, and only Parquet is read").into());
+    }
+    match settings.metadata().configuration().get(MODE) {
+        Some(mode)
+            if !mode.eq_ignore_ascii_case("none")
+                && settings.column_mapping_mode() == ColumnMappingMode::None =>
+        {
+            Err(format!("its {MODE} is {mode}, which is unknown, or which its protocol does not allow")
+                .into())
+        }
+        _ => Ok(()),
     }
 }

@@ -47,7 +47,7 @@ mod tally;
 mod time;
 mod totals;
 
-pub use self::parquet::{Bounds, bounds};
+pub use self::parquet::{Bounds, ParquetFile, bounds};
 pub use date::{Dates, looks_like_date};
 pub use infer::{Depth, infer};
 pub use inferred_type::InferredType;

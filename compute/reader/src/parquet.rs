@@ -1,6 +1,7 @@
 //! Reads the columns and the statistics of Parquet files. The `parquet` crate does the decoding.
 
 mod chunks;
+mod file;
 mod read;
 
 use std::io::Read;
@@ -19,6 +20,7 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use quorate_filesystem::File;
 
 use self::chunks::Chunks;
+pub use self::file::ParquetFile;
 pub use self::read::Batches;
 use crate::column::Column;
 use crate::convert::convert;

@@ -87,6 +87,17 @@ class Delta(Case):
         self.assert_as_writer()
         self.assertEqual(self.value("SELECT count(*) FROM t WHERE \"at\" > '2026-03-14T01:02:03.4567Z'", TABLE), 1)
 
+    def test_the_times_of_spark_keep_their_years(self):
+        moments = [datetime.datetime(year, 12, 31, tzinfo=datetime.UTC) for year in (1, 2026, 9999)]
+        rows = pa.table({"id": [1, 2, 3], "at": moments, "nested": [{"at": [moment]} for moment in moments]})
+        write_deltalake(self.path, rows)
+        file = self.first_file()
+        pq.write_table(rows, self.path / "spark.parquet", use_deprecated_int96_timestamps=True, row_group_size=2)
+        added = file | {"path": "spark.parquet", "size": (self.path / "spark.parquet").stat().st_size}
+        self.commit({"remove": {"path": file["path"], "dataChange": True}}, {"add": added})
+        query = """SELECT CAST(date_part('year', "at") AS INT) AS a, "at" = nested['at'][1] AS b FROM t ORDER BY id"""
+        self.assertEqual(self.rows(query, TABLE), [{"a": moment.year, "b": True} for moment in moments])
+
     def test_conditions_skip_files(self):
         for first in 0, 30:
             write_deltalake(self.path, people(range(first, first + 30)), partition_by=["Town"], mode="append")
@@ -156,3 +167,30 @@ class Delta(Case):
             before = path
         self.assert_refused(file["path"], "SELECT * FROM t", TABLE, "--read=version=0")
         self.assert_refused("has no versions", "SELECT * FROM t", "--table=t=moved.parquet", "--read=version=0")
+
+    def test_links_do_not_lead_out_of_the_folder(self):
+        write_deltalake(self.path, people([1]))
+        (self.folder / "link").symlink_to(self.path)
+        self.assertEqual(self.value("SELECT id FROM t", "--table=t=link"), 1)
+        for name in self.first_file()["path"], "_delta_log":
+            with self.subTest(name):
+                moved = (self.path / name).rename(self.folder / "moved")
+                (self.path / name).symlink_to(moved)
+                self.assert_refused("outside the table's folder", "SELECT * FROM t", TABLE)
+                (self.path / name).unlink()
+                moved.rename(self.path / name)
+
+    def test_settings_that_the_kernel_ignores_are_refused_by_name(self):
+        write_deltalake(self.path, people([1]))
+        lines = (self.path / f"_delta_log/{0:020}.json").read_text().splitlines()
+        metadata = next(action["metaData"] for action in map(json.loads, lines) if "metaData" in action)
+        for cause, change in [
+            ("mode is future", {"configuration": {"delta.columnMapping.mode": "future"}}),
+            ("mode is name", {"configuration": {"delta.columnMapping.mode": "name"}}),
+            ("format orc", {"format": {"provider": "orc", "options": {}}}),
+        ]:
+            with self.subTest(cause):
+                self.commit({"metaData": metadata | change})
+                self.assert_refused(cause, "SELECT * FROM t", TABLE)
+        self.commit({"metaData": metadata}, *({"add": self.first_file() | {"path": name, "size": 2**63 - 1}} for name in "abc"))
+        self.assert_refused("impossible sizes", "SELECT * FROM t", TABLE)

@@ -114,7 +114,8 @@ impl TableProvider for DeltaTable {
         let wanted = Condition::All(filters.iter().map(condition).collect());
         let files =
             blocking(move || Ok(table.files(&wanted))).await?.map_err(|cause| version.failed(cause))?;
-        let bytes: u64 = files.iter().map(|file| file.bytes).sum();
+        let bytes = files.iter().try_fold(0i64, |sum, file| sum.checked_add_unsigned(file.bytes));
+        let bytes = bytes.ok_or_else(|| version.failed("its log has impossible sizes of files"))? as u64;
         let mut partitions = vec![vec![]; state.config().target_partitions()];
         let per_partition = bytes / partitions.len() as u64 + 1;
         let mut before = 0;
