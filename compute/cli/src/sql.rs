@@ -4,9 +4,7 @@ use std::io::IsTerminal;
 
 use clap::Args;
 use quorate_cluster::{Built, RunTarget};
-use quorate_dataset::datafusion::sql::sqlparser::dialect::GenericDialect;
-use quorate_dataset::datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
-use quorate_dataset::{Context, Error, Step};
+use quorate_dataset::{Context, Error, Step, split_statements};
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 use serde::{Deserialize, Serialize};
@@ -62,23 +60,11 @@ impl Query {
         self.tables.register(&cx)?;
         let format = self.format.unwrap_or(Format::Table);
         match &self.query {
-            Some(text) => queries(text)?.iter().try_for_each(|query| print(&cx, query, format))?,
+            Some(text) => split_statements(text)?.iter().try_for_each(|query| print(&cx, query, format))?,
             None => prompt(&cx, format)?,
         }
         Ok(())
     }
-}
-
-/// Splits a text into queries. A semicolon in a string or a comment does not end a query.
-fn queries(text: &str) -> Result<Vec<String>, Error> {
-    let tokens = Tokenizer::new(&GenericDialect {}, text).with_unescape(false).tokenize();
-    let tokens = tokens.map_err(|error| Error::Engine(error.to_string()))?;
-    let queries = tokens.split(|token| *token == Token::SemiColon);
-    let is_empty = |query: &[Token]| query.iter().all(|token| matches!(token, Token::Whitespace(_)));
-    Ok(queries
-        .filter(|query| !is_empty(query))
-        .map(|query| query.iter().map(Token::to_string).collect())
-        .collect())
 }
 
 /// Answers queries until the input ends. Ctrl-C discards the current input, or cancels the running query.
@@ -102,7 +88,7 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
         if !is_over && !text.trim().is_empty() && !text.trim_end().ends_with(';') {
             continue;
         }
-        let answered = match queries(&text) {
+        let answered = match split_statements(&text) {
             // Probably a string literal is still open, so read another line.
             Err(_) if !is_over => continue,
             Err(error) => vec![Err(error)],

@@ -107,12 +107,15 @@ impl From<DataFusionError> for Error {
 }
 
 const MISPLACED_SUBQUERY: &str = "this subquery cannot run at this place of the query: move it \
-    into WHERE, HAVING or the condition of an inner join, and correlate an aggregate only by `=`";
+    into WHERE, HAVING or the condition of an inner join, and correlate an aggregate only by `inner = outer`";
 
 fn is_misplaced_subquery(cause: &str) -> bool {
     let expression = cause.strip_prefix("Physical plan does not support logical expression ");
-    expression
-        .is_some_and(|it| ["InSubquery", "Exists", "ScalarSubquery"].iter().any(|kind| it.starts_with(kind)))
+    expression.is_some_and(|it| {
+        ["InSubquery", "Exists", "ScalarSubquery", "OuterReferenceColumn"]
+            .iter()
+            .any(|kind| it.starts_with(kind))
+    })
 }
 
 impl From<&DataFusionError> for Error {

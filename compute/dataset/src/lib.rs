@@ -94,5 +94,6 @@ pub use line::Line;
 pub use mapreduce::{MapReduce, Out};
 pub use output::{ParquetWriter, TableWriter};
 pub use row::{Key, Reader, Row, Text, Writer};
+pub use source::statement::split_statements;
 pub use step::Step;
 pub use streaming::Streaming;

@@ -1,6 +1,7 @@
 //! Where data comes from: files, topics and tables.
 
 pub mod copy;
+mod correlation;
 mod dates;
 pub mod delta;
 pub mod explain;
@@ -8,7 +9,6 @@ pub mod external;
 pub mod file_scan;
 pub mod files;
 pub mod find;
-mod in_subquery;
 pub mod inputs;
 pub mod list;
 mod literals;
@@ -22,6 +22,7 @@ mod set_operations;
 mod single_row;
 pub mod statement;
 pub mod stores;
+mod subqueries;
 pub mod table;
 pub mod table_log;
 pub mod text;

@@ -87,6 +87,11 @@ class Serve(Case):
         self.assertEqual(self.fetch(connection, query, ("x", 25)), [(5,), (30,)])
         self.assertEqual(self.fetch(connection, query, ("x' OR '1' = '1", 99)), [])
         self.assertEqual(self.fetch(connection, "SELECT '?', $1 + 1", (1,)), [("?", 2)])
+        self.assertEqual(self.fetch(connection, r"SELECT 'é', ? + 1, E'\\n\', \''", (1,)), [("é", 2, r"\n', '")])
+        unused = "SELECT count(*) FROM visits a WHERE EXISTS (SELECT count(*) + ? FROM visits WHERE page = a.page) AND seconds = ?"
+        self.assertEqual(self.fetch(connection, unused.replace("page", '"Page"'), (1, 5)), [(1,)])
+        with self.assertRaisesRegex(Error, "either all as"):
+            self.fetch(connection, "SELECT $1, ?", (1,))
         with self.assertRaisesRegex(Error, "2 parameters, but 1"):
             self.fetch(connection, query, ("x",))
 

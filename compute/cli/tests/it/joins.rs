@@ -109,7 +109,35 @@ fn varied_queries() -> Vec<String> {
 }
 
 /// Queries that DataFusion's own plans answer wrongly, each with its rows.
-const PITFALLS: [(&str, &str); 25] = [
+const PITFALLS: [(&str, &str); 34] = [
+    (
+        "SELECT count(*) FROM (SELECT nullif(id, 1) AS k FROM orders) \
+         WHERE NOT (0 IN (SELECT coalesce(of, 0) FROM (SELECT * FROM lines WHERE n = k) t))",
+        "5",
+    ),
+    (
+        "SELECT max(c) FROM (SELECT (SELECT count(*) FROM lines WHERE of = id GROUP BY of) AS c FROM orders)",
+        "9",
+    ),
+    ("SELECT id FROM orders WHERE id >= ALL (SELECT id FROM orders)", "5"),
+    ("SELECT of FROM lines GROUP BY of HAVING sum(n) >= ALL (SELECT sum(n) FROM lines GROUP BY of)", "3"),
+    (
+        "SELECT id FROM orders WHERE (id NOT IN (SELECT nullif(n, 0) FROM lines WHERE n < 5)) \
+         IN (SELECT count(*) < 0 OR id > 3 FROM lines WHERE n = id) ORDER BY 1",
+        "1 2 3",
+    ),
+    ("SELECT id FROM orders WHERE (id > 0) IS DISTINCT FROM nullif(id > 1, true) IS DISTINCT FROM true", "0"),
+    (
+        "SELECT (SELECT c FROM (SELECT count(*) AS c FROM lines WHERE n = id AND n < 1)) AS c FROM orders \
+         ORDER BY id LIMIT 2",
+        "1 0",
+    ),
+    (
+        "SELECT id, (SELECT count(*) FROM lines WHERE CAST(n AS BOOLEAN) = (id > 0)) AS c FROM orders \
+         WHERE id < 2 ORDER BY 1",
+        "0,1 1,59",
+    ),
+    (r"SELECT length(E'a\\b;') AS n, offset FROM (SELECT E'x\' OR \'' AS `offset`)", "4,x' OR '"),
     (
         "SELECT id FROM orders WHERE (nullif(id, 3) > 1) IS DISTINCT FROM (id > 1) IS FALSE ORDER BY 1",
         "0 1 2 4 5",
@@ -210,8 +238,13 @@ fn a_subquery_that_cannot_run_is_refused_with_a_remedy() {
             "into WHERE",
         ),
         (
-            "SELECT id FROM orders WHERE 0 IN (SELECT * FROM (SELECT count(*) AS c FROM lines WHERE n = id))",
-            "write it as a scalar subquery",
+            "SELECT id FROM orders WHERE 0 IN (SELECT count(*) FROM lines WHERE n = id GROUP BY ROLLUP (of))",
+            "below grouping sets",
+        ),
+        ("SELECT id FROM orders WHERE EXISTS (SELECT 1 FROM lines WHERE n = id OFFSET 1)", "below LIMIT"),
+        (
+            "SELECT id FROM orders WHERE id IN (SELECT max(n) OVER () FROM lines WHERE n = id)",
+            "below a window",
         ),
     ];
     for (query, remedy) in refusals {

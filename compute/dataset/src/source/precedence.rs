@@ -45,6 +45,8 @@ fn tested_operand(expression: &mut Expr) -> Option<&mut Expr> {
         | Expr::IsNotTrue(operand)
         | Expr::IsFalse(operand)
         | Expr::IsNotFalse(operand)
+        | Expr::IsDistinctFrom(operand, _)
+        | Expr::IsNotDistinctFrom(operand, _)
         | Expr::IsUnknown(operand)
         | Expr::IsNotUnknown(operand) => Some(operand),
         _ => None,

@@ -26,11 +26,11 @@ use crate::source::explain::{
     explain, inferred_columns, is_unknown_name, mentions, refusing_function, unsampled_field,
 };
 use crate::source::files::{FileTable, is_empty};
-use crate::source::in_subquery::respect_nulls;
 use crate::source::inputs::Inputs;
 use crate::source::literals::keep_digits;
 use crate::source::precedence::correct_precedence;
 use crate::source::set_operations::count_duplicates;
+use crate::source::subqueries::correct_subqueries;
 use crate::source::topic::TopicTable;
 use crate::source::{copy, dates, statement};
 
@@ -48,8 +48,10 @@ pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
 /// Plans a statement, and checks the arguments of its functions. DataFusion would check those outside the
 /// select list only later, when the statement can no longer be explained or planned again.
 async fn typed_plan(state: &SessionState, statement: Statement) -> Result<LogicalPlan> {
-    let plan = respect_nulls(count_duplicates(state.statement_to_plan(statement).await?)?)?;
-    let plan = statement::for_client(state, plan)?;
+    let plan = count_duplicates(statement::for_client(state, state.statement_to_plan(statement).await?)?)?;
+    let corrected = correct_subqueries(plan.clone())?;
+    // A correction may drop placeholders, whose types a client asks for.
+    let plan = if statement::is_only_prepared(state) { plan } else { corrected };
     match coerced(state, &plan) {
         Err(error) if refusing_function(&error).is_some() => Err(error),
         _ => Ok(plan),

@@ -1,67 +1,97 @@
-//! Rewrites subqueries over a correlated aggregate without `GROUP BY`. Such an aggregate has a row even if no
-//! input matches. DataFusion keeps that row only in a scalar subquery that selects aggregates and has no
-//! `HAVING`. So each aggregate becomes such a subquery, and the rest is computed outside.
+//! Rewrites subqueries over a correlated *total*, which is an aggregate without `GROUP BY`. A total has a row
+//! even if no input matches. DataFusion keeps that row only in a scalar subquery that selects aggregates and
+//! has no `HAVING`. So each aggregate becomes such a subquery, and the rest is computed outside.
 
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison, SetQuantifier};
+use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    Distinct, Expr, FetchType, LogicalPlan, LogicalPlanBuilder, Subquery, binary_expr, lit, when,
+    Distinct, Expr, FetchType, Limit, LogicalPlan, LogicalPlanBuilder, Subquery, binary_expr, lit, when,
 };
 
-use crate::error::unreadable;
-
-const TOO_COMPLEX: &str = "a correlated aggregate that has a row without any input must be the subquery itself, \
-    without grouping sets or OFFSET: write it as a scalar subquery instead";
-
-/// Returns true for a correlated aggregate that may have a row although its input is empty.
-fn needs_no_input(plan: &LogicalPlan) -> bool {
+/// Returns true for an aggregate that may have a row although its input is empty.
+pub fn is_total(plan: &LogicalPlan) -> bool {
     let LogicalPlan::Aggregate(aggregate) = plan else { return false };
-    let has_total = aggregate.group_expr.iter().all(|it| matches!(it, Expr::GroupingSet(_)));
-    has_total && !aggregate.input.all_out_ref_exprs().is_empty()
+    aggregate.group_expr.iter().all(|it| matches!(it, Expr::GroupingSet(_)))
 }
 
-/// A subquery of the form `SELECT selected FROM … HAVING having`.
-struct SingleRow<'a> {
-    subquery: &'a Subquery,
-    selected: &'a [Expr],
-    having: Option<&'a Expr>,
+pub fn keeps_first_row(limit: &Limit) -> bool {
+    limit.skip.is_none() && matches!(limit.get_fetch_type(), Ok(FetchType::Literal(None | Some(1..))))
+}
+
+/// A subquery that equals `SELECT selected FROM aggregate HAVING having`.
+pub struct SingleRow<'a> {
+    selected: Vec<Expr>,
+    having: Option<Expr>,
     aggregate: &'a Arc<LogicalPlan>,
 }
 
 impl<'a> SingleRow<'a> {
-    /// `plan` is the subquery's plan, or a part of it with the same rows.
-    fn of(subquery: &'a Subquery, plan: &'a LogicalPlan) -> Option<Self> {
-        let projection = match plan {
-            LogicalPlan::Projection(projection) => projection,
-            LogicalPlan::Distinct(Distinct::All(input)) => return Self::of(subquery, input),
-            LogicalPlan::Sort(sort) => return Self::of(subquery, &sort.input),
-            LogicalPlan::Limit(limit) if limit.skip.is_none() => {
-                let keeps_row = matches!(limit.get_fetch_type(), Ok(FetchType::Literal(None | Some(1..))));
-                return Self::of(subquery, &limit.input).filter(|_| keeps_row);
+    pub fn of(plan: &'a Arc<LogicalPlan>) -> Result<Option<Self>> {
+        let input = match &**plan {
+            LogicalPlan::Aggregate(total) if total.group_expr.is_empty() => {
+                let selected = plan.schema().columns().into_iter().map(Expr::Column).collect();
+                let is_correlated = !total.input.all_out_ref_exprs().is_empty();
+                return Ok(is_correlated.then_some(SingleRow { selected, having: None, aggregate: plan }));
             }
-            _ => return None,
+            LogicalPlan::Projection(projection) => &projection.input,
+            LogicalPlan::Filter(filter) => &filter.input,
+            LogicalPlan::SubqueryAlias(alias) => &alias.input,
+            LogicalPlan::Distinct(Distinct::All(input)) => input,
+            LogicalPlan::Sort(sort) => &sort.input,
+            LogicalPlan::Limit(limit) if keeps_first_row(limit) => &limit.input,
+            _ => return Ok(None),
         };
-        let (having, aggregate) = match &*projection.input {
-            LogicalPlan::Filter(filter) => (Some(&filter.predicate), &filter.input),
-            _ => (None, &projection.input),
+        let Some(mut row) = Self::of(input)? else { return Ok(None) };
+        // A subquery that refers to the total's row cannot move outside.
+        let refers_to_row = |it: &LogicalPlan| match it {
+            LogicalPlan::Subquery(it) if !it.outer_ref_columns.is_empty() => Ok(TreeNodeRecursion::Stop),
+            _ => Ok(TreeNodeRecursion::Continue),
         };
-        let is_ungrouped = matches!(&**aggregate, LogicalPlan::Aggregate(it) if it.group_expr.is_empty());
-        let row = SingleRow { subquery, selected: &projection.expr, having, aggregate };
-        (is_ungrouped && needs_no_input(aggregate)).then_some(row)
+        if plan.apply_subqueries(refers_to_row)? == TreeNodeRecursion::Stop {
+            return Ok(None);
+        }
+        let inline = |expression: &Expr| {
+            let of_part = |part| match part {
+                Expr::Column(column) => {
+                    Ok(Transformed::yes(row.selected[input.schema().index_of_column(&column)?].clone()))
+                }
+                _ => Ok(Transformed::no(part)),
+            };
+            expression.clone().unalias_nested().data.transform_up(of_part).data()
+        };
+        match &**plan {
+            LogicalPlan::Projection(projection) => {
+                row.selected = projection.expr.iter().map(inline).collect::<Result<_>>()?;
+            }
+            LogicalPlan::Filter(filter) => {
+                row.having = conjunction(row.having.clone().into_iter().chain([inline(&filter.predicate)?]));
+            }
+            _ => {}
+        }
+        Ok(Some(row))
     }
 
-    /// Returns true if the only value is an aggregate that is null without input.
-    fn is_null_without_input(&self) -> bool {
+    /// Returns true if DataFusion's own plan for `x IN subquery` lacks only a null.
+    fn is_null_without_input(&self, subquery: &Subquery) -> bool {
         let LogicalPlan::Aggregate(aggregate) = &**self.aggregate else { return false };
         let is_nullable = |it: &Expr| match it {
             Expr::AggregateFunction(call) => ["min", "max", "sum", "avg"].contains(&call.func.name()),
             _ => false,
         };
-        matches!(self.selected, [Expr::Column(_)]) && aggregate.aggr_expr.iter().all(is_nullable)
+        self.is_plain(subquery)
+            && matches!(self.selected[..], [Expr::Column(_)])
+            && aggregate.aggr_expr.iter().all(is_nullable)
+    }
+
+    /// Returns true if the subquery has nothing but a select list above its total.
+    pub fn is_plain(&self, subquery: &Subquery) -> bool {
+        matches!(&*subquery.subquery, LogicalPlan::Projection(it) if Arc::ptr_eq(&it.input, self.aggregate))
+            && self.selected.iter().all(|it| it.any_column_refs() && !it.contains_outer())
     }
 
     /// Returns the outer query's expression for one of the subquery.
@@ -70,19 +100,18 @@ impl<'a> SingleRow<'a> {
             Expr::Column(_) => {
                 let plan = LogicalPlanBuilder::from(Arc::clone(self.aggregate)).project([part])?.build()?;
                 let outer_ref_columns = plan.all_out_ref_exprs();
-                let scalar =
-                    Subquery { subquery: Arc::new(plan), outer_ref_columns, ..self.subquery.clone() };
+                let scalar = Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: <_>::default() };
                 Ok(Transformed::yes(Expr::ScalarSubquery(scalar)))
             }
             Expr::OuterReferenceColumn(_, column) => Ok(Transformed::yes(Expr::Column(column))),
             _ => Ok(Transformed::no(part)),
         };
-        expression.clone().unalias().transform_up(replace).data()
+        expression.clone().transform_up(replace).data()
     }
 
     /// Returns `present`, or `absent` if `HAVING` removes the row.
     fn choose(&self, present: Expr, absent: Expr) -> Result<Expr> {
-        match self.having {
+        match &self.having {
             Some(condition) => when(self.outside(condition)?, present).otherwise(absent),
             None => Ok(present),
         }
@@ -98,15 +127,11 @@ pub fn rewrite(expression: &Expr, is_null_false: bool) -> Result<Option<Expr>> {
     else {
         return Ok(None);
     };
-    let Some(row) = SingleRow::of(subquery, &subquery.subquery) else {
-        let is_wrong = !matches!(expression, Expr::ScalarSubquery(_))
-            && subquery.subquery.exists(|node| Ok(needs_no_input(node)))?;
-        return if is_wrong { Err(unreadable(TOO_COMPLEX)) } else { Ok(None) };
-    };
+    let Some(row) = SingleRow::of(&subquery.subquery)? else { return Ok(None) };
     let negate = |negated: bool, it: Expr| if negated { !it } else { it };
-    Ok(Some(match (expression, row.selected) {
+    Ok(Some(match (expression, &row.selected[..]) {
         (Expr::Exists(exists), _) => negate(exists.negated, row.choose(lit(true), lit(false))?),
-        (Expr::InSubquery(it), _) if !it.negated && is_null_false && row.is_null_without_input() => {
+        (Expr::InSubquery(it), _) if !it.negated && is_null_false && row.is_null_without_input(subquery) => {
             return Ok(None);
         }
         (Expr::InSubquery(InSubquery { expr, negated, .. }), [value]) => {
@@ -116,7 +141,7 @@ pub fn rewrite(expression: &Expr, is_null_false: bool) -> Result<Option<Expr>> {
             let holds = binary_expr(Expr::clone(expr), *op, row.outside(value)?);
             row.choose(holds, lit(*quantifier == SetQuantifier::All))?
         }
-        (Expr::ScalarSubquery(_), [value]) if row.having.is_some() || !value.any_column_refs() => {
+        (Expr::ScalarSubquery(_), [value]) if !row.is_plain(subquery) => {
             row.choose(row.outside(value)?, lit(ScalarValue::Null))?
         }
         // DataFusion is right, or refuses the number of columns.

@@ -1,5 +1,8 @@
-//! Gives `x IN (SELECT …)` in a condition its third value: null, if nothing matches and a null is involved.
-//! DataFusion knows that only for an uncorrelated `NOT IN` on a column that all rows of a filter must meet.
+//! Corrects the subqueries of a plan, where DataFusion would give wrong rows. [`Correlations`] and
+//! [`single_row`] handle references to the outer query.
+//!
+//! `x IN (SELECT …)` gets its third value here: null, if nothing matches and a null is involved. DataFusion
+//! knows that only for an uncorrelated `NOT IN` on a column that all rows of a filter must meet.
 
 use std::sync::Arc;
 
@@ -13,6 +16,7 @@ use datafusion::logical_expr::{
     Subquery, lit, when,
 };
 
+use crate::source::correlation::{Correlations, has_subquery, is_subquery};
 use crate::source::single_row;
 
 /// What a filter does with the value of a part of its condition.
@@ -25,27 +29,18 @@ enum Role {
     Other,
 }
 
-pub fn respect_nulls(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub fn correct_subqueries(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let correlations = &Correlations::default();
     let of_node = |node| match node {
-        LogicalPlan::Filter(Filter { predicate, input, .. }) => rewrite(predicate, Role::Required)?
-            .map_data(|predicate| Filter::try_new(predicate, input).map(LogicalPlan::Filter)),
-        LogicalPlan::Join(mut join) if let Some(condition) = join.filter.clone() => {
-            let condition = rewrite(condition, Role::Required)?;
-            // DataFusion runs an uncorrelated `EXISTS` only in a filter. In an outer join it refuses one.
-            if condition.transformed && join.join_type == JoinType::Inner {
-                join.filter = None;
-                let filter = Filter::try_new(condition.data, Arc::new(LogicalPlan::Join(join)))?;
-                return Ok(Transformed::yes(LogicalPlan::Filter(filter)));
-            }
-            Ok(condition.update_data(|it| LogicalPlan::Join(Join { filter: Some(it), ..join })))
+        LogicalPlan::Filter(Filter { predicate, input, .. }) => {
+            rewrite(predicate, Role::Required, correlations)?
+                .map_data(|predicate| Filter::try_new(predicate, input).map(LogicalPlan::Filter))
         }
-        LogicalPlan::Projection(Projection { expr, input, .. }) if expr.iter().any(has_scalar_subquery) => {
+        LogicalPlan::Join(join) => rewrite_join(join, correlations).map(Transformed::yes),
+        LogicalPlan::Projection(Projection { expr, input, .. }) if expr.iter().any(has_subquery) => {
             let columns = expr.into_iter().map(|column| {
                 let name = NamePreserver::new_for_projection().save(&column);
-                let of_part = |part| {
-                    Ok(single_row::rewrite(&part, false)?.map_or(Transformed::no(part), Transformed::yes))
-                };
-                Ok(name.restore(column.transform_up(of_part)?.data))
+                Ok(name.restore(rewrite(column, Role::Other, correlations)?.data))
             });
             let projection = Projection::try_new(columns.collect::<Result<_>>()?, input)?;
             Ok(Transformed::yes(LogicalPlan::Projection(projection)))
@@ -55,23 +50,35 @@ pub fn respect_nulls(plan: LogicalPlan) -> Result<LogicalPlan> {
     plan.transform_up_with_subqueries(of_node).data()
 }
 
-fn has_scalar_subquery(expression: &Expr) -> bool {
-    expression.exists(|part| Ok(matches!(part, Expr::ScalarSubquery(_)))).unwrap_or(false)
+fn rewrite_join(mut join: Join, correlations: &Correlations) -> Result<LogicalPlan> {
+    join.right =
+        Arc::new(correlations.prepare_lateral(Arc::unwrap_or_clone(join.right), join.join_type)?.data);
+    let Some(condition) = join.filter.take() else { return Ok(LogicalPlan::Join(join)) };
+    // DataFusion runs subqueries, and conditions on an outer query, only in a filter.
+    let needs_filter = has_subquery(&condition) || condition.contains_outer();
+    let condition = rewrite(condition, Role::Required, correlations)?.data;
+    if needs_filter && join.join_type == JoinType::Inner {
+        return Filter::try_new(condition, Arc::new(LogicalPlan::Join(join))).map(LogicalPlan::Filter);
+    }
+    Ok(LogicalPlan::Join(Join { filter: Some(condition), ..join }))
 }
 
-fn rewrite(expression: Expr, role: Role) -> Result<Transformed<Expr>> {
-    if let Some(scalar) = single_row::rewrite(&expression, role != Role::Other)? {
-        return Ok(Transformed::yes(scalar));
-    }
+fn rewrite(expression: Expr, role: Role, correlations: &Correlations) -> Result<Transformed<Expr>> {
     let role_of_operands = match &expression {
-        Expr::InSubquery(within) if !is_exact(within, role) => {
-            return three_valued(within.clone()).map(Transformed::yes);
-        }
         Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => role,
         Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) if role != Role::Other => Role::Alternative,
         _ => Role::Other,
     };
-    expression.map_children(|operand| rewrite(operand, role_of_operands))
+    let expression = expression.map_children(|operand| rewrite(operand, role_of_operands, correlations))?;
+    if !is_subquery(&expression.data) {
+        return Ok(expression);
+    }
+    let expression = correlations.prepare(expression.data)?;
+    Ok(Transformed::yes(match (single_row::rewrite(&expression, role != Role::Other)?, expression) {
+        (Some(scalar), _) => scalar,
+        (None, Expr::InSubquery(within)) if !is_exact(&within, role) => three_valued(within)?,
+        (None, expression) => expression,
+    }))
 }
 
 fn is_exact(within: &InSubquery, role: Role) -> bool {
@@ -99,6 +106,7 @@ fn three_valued(within: InSubquery) -> Result<Expr> {
     let column = Expr::Column(Column::from(rows.schema().qualified_field(0)));
     let is_unknown =
         exists(rows.clone().filter(column.is_null())?)?.or(value.clone().is_null().and(exists(rows)?));
-    let matches = Expr::InSubquery(InSubquery::new(value, subquery, false));
+    // Without `IS TRUE`, the simplifier can turn this into `NOT IN` again.
+    let matches = Expr::InSubquery(InSubquery::new(value, subquery, false)).is_true();
     when(matches, lit(!negated)).when(is_unknown, lit(ScalarValue::Boolean(None))).otherwise(lit(negated))
 }
