@@ -37,6 +37,9 @@ use crate::stage::Threads;
 use crate::sum::sum;
 use crate::warnings::Warnings;
 
+/// Planning recurses once for each nested query, with large frames. Only the part in use takes memory.
+const STACK_BYTES: usize = 32 << 20;
+
 /// The resources that a dataset `Context` may use.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -130,7 +133,11 @@ impl Engine {
         config = config.with_extension(inputs.clone());
         // Allow many blocking threads: each partition of each stage occupies one, and all stages of a long
         // chain run at the same time.
-        let runtime = Builder::new_multi_thread().enable_all().max_blocking_threads(1 << 15).build();
+        let runtime = Builder::new_multi_thread()
+            .enable_all()
+            .max_blocking_threads(1 << 15)
+            .thread_stack_size(STACK_BYTES)
+            .build();
         let environment = environment(settings);
         let failure = match (&runtime, &environment) {
             (Err(error), _) => Some(Error::Context(error.to_string())),

@@ -1,5 +1,6 @@
 //! Where data comes from: files, topics and tables.
 
+mod conditions;
 pub mod copy;
 mod correlation;
 mod dates;

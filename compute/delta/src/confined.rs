@@ -1,6 +1,8 @@
 //! Keeps the kernel within a table's folder. A log names data files, deletion vectors and sidecars by URL, so
 //! its writer could otherwise make a query read any file, or request any URL.
 
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,6 +12,7 @@ use delta_kernel::{
     JsonHandler, KernelError, KernelResult, KernelResultIteratorStatic, ParquetFooter, ParquetHandler,
     PredicateRef, StorageHandler,
 };
+use object_store::path::Path as Key;
 use url::Url;
 
 /// An engine that reads only below `root`.
@@ -23,11 +26,18 @@ pub struct Confined {
 impl Confined {
     /// Fails for a file outside the root, also if a symbolic link leads there.
     pub fn check(&self, file: &Url) -> KernelResult<()> {
-        let local =
-            file.to_file_path().ok().filter(|_| file.scheme() == "file" && self.root.scheme() == "file");
-        let is_inside = match local.and_then(|path| path.canonicalize().ok()) {
-            Some(path) => self.root.to_file_path().is_ok_and(|root| path.starts_with(root)),
-            None => file.as_str().starts_with(self.root.as_str()),
+        // The store opens this key, which lacks a final slash. Parsing refuses a `..` that escapes hide.
+        let key = Key::from_url_path(file.path())?;
+        let is_named_inside = file.as_str().starts_with(self.root.as_str());
+        let is_inside = match self.root.to_file_path() {
+            Ok(root) if self.root.scheme() == "file" && file.scheme() == "file" && !file.has_host() => {
+                match Path::new("/").join(key.as_ref()).canonicalize() {
+                    Ok(path) => path.starts_with(root),
+                    Err(error) if error.kind() == ErrorKind::NotFound => is_named_inside,
+                    Err(error) => return Err(KernelError::generic(format!("{file}: {error}"))),
+                }
+            }
+            _ => is_named_inside,
         };
         if is_inside {
             return Ok(());

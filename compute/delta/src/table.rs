@@ -133,12 +133,11 @@ impl Table {
     /// Returns the path of a file, unless that is outside the table's folder.
     fn path_of(&self, file: &Url) -> Result<PathBuf> {
         self.engine.check(file)?;
-        // This refuses a `..` that is hidden by escapes.
         let key = object_store::path::Path::from_url_path(file.path())?;
-        Ok(match file.host_str() {
-            Some(bucket) => format!("{}://{bucket}/{key}", file.scheme()).into(),
-            None => file.to_file_path().map_err(|()| "its name makes no path")?,
-        })
+        Ok(file
+            .host_str()
+            .map_or(format!("/{key}"), |bucket| format!("{}://{bucket}/{key}", file.scheme()))
+            .into())
     }
 
     fn read_file(
@@ -152,8 +151,9 @@ impl Table {
         let path = self.path_of(&root.join(&file.path)?)?;
         // A deletion vector ends with the last deleted row.
         let mut are_kept = file.dv_info.get_selection_vector(engine, root)?.map(Vec::into_iter);
+        let bytes = if file.size == 0 { quorate_filesystem::size(&path)? } else { file.size.try_into()? };
         // The kernel's own reader takes INT96 for nanoseconds, in which years after 2261 wrap around.
-        let stored = ParquetFile::open(&path, file.size.try_into()?).map_err(|error| error.cause)?;
+        let stored = ParquetFile::open(&path, bytes).map_err(|error| error.cause)?;
         let physical = scan.physical_schema();
         let (order, mask) = parquet_read_plan(physical, stored.footer())?;
         let mut indexes = RowIndexBuilder::new(stored.footer().metadata().row_groups()).build()?;

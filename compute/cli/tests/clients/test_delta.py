@@ -132,6 +132,11 @@ class Delta(Case):
         self.commit({"remove": removal}, {"add": file | {"deletionVector": outside}})
         self.assert_refused("outside the table's folder", "SELECT * FROM t", TABLE)
 
+        (self.path / "link.bin").symlink_to(self.folder / "outside.bin")
+        linked = outside | {"pathOrInlineDv": f"file://{self.path}/link.bin/"}
+        self.commit({"remove": removal | {"deletionVector": outside}}, {"add": file | {"deletionVector": linked}})
+        self.assert_refused("outside the table's folder", "SELECT * FROM t", TABLE)
+
     def test_a_sidecar_that_is_elsewhere_is_refused(self):
         write_deltalake(self.path, people([1]))
         DeltaTable(self.path).create_checkpoint()

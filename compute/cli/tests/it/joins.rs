@@ -109,7 +109,18 @@ fn varied_queries() -> Vec<String> {
 }
 
 /// Queries that DataFusion's own plans answer wrongly, each with its rows.
-const PITFALLS: [(&str, &str); 34] = [
+const PITFALLS: [(&str, &str); 38] = [
+    (
+        "SELECT (SELECT count(*) FROM (VALUES ('5'), ('05')) t(s) WHERE s = id) AS c FROM orders WHERE id = 5",
+        "2",
+    ),
+    ("SELECT sum(c) FROM orders, LATERAL (SELECT count(*) FROM lines WHERE of = id AND n < 4) t(c)", "4"),
+    ("SELECT id FROM orders WHERE 2 IN (SELECT count(*) OVER () FROM lines WHERE of = id AND n < 8)", "0"),
+    (
+        "SELECT id FROM orders WHERE EXISTS (SELECT 1 FROM lines WHERE of = id AND n < 1 OR of = id AND n = 7 \
+         GROUP BY n % 7 HAVING count(*) > 1 LIMIT 1 OFFSET 0)",
+        "0",
+    ),
     (
         "SELECT count(*) FROM (SELECT nullif(id, 1) AS k FROM orders) \
          WHERE NOT (0 IN (SELECT coalesce(of, 0) FROM (SELECT * FROM lines WHERE n = k) t))",
@@ -232,6 +243,10 @@ fn nulls_and_constants_give_the_standard_answers() {
 #[test]
 fn a_subquery_that_cannot_run_is_refused_with_a_remedy() {
     let refusals = [
+        (
+            "SELECT * FROM orders LEFT JOIN LATERAL (SELECT count(*), 7 FROM lines WHERE n = id) t ON true",
+            "lateral total",
+        ),
         ("SELECT id IN (SELECT n FROM lines) FROM orders", "move it into WHERE"),
         (
             "SELECT id FROM orders FULL JOIN lines ON id = n AND of NOT IN (SELECT id FROM orders)",
@@ -243,14 +258,21 @@ fn a_subquery_that_cannot_run_is_refused_with_a_remedy() {
         ),
         ("SELECT id FROM orders WHERE EXISTS (SELECT 1 FROM lines WHERE n = id OFFSET 1)", "below LIMIT"),
         (
-            "SELECT id FROM orders WHERE id IN (SELECT max(n) OVER () FROM lines WHERE n = id)",
-            "below a window",
+            "SELECT id FROM orders WHERE id IN (SELECT max(n) OVER () FROM lines WHERE n < id)",
+            "a window function",
         ),
     ];
     for (query, remedy) in refusals {
         let said = tables().run(&[&["sql", query], &TABLES[..]].concat());
         assert!(!said.is_success && format!("{said:?}").contains(remedy), "{said:?}");
     }
+}
+
+#[test]
+fn a_long_chain_of_queries_is_planned() {
+    let steps = (1..60).map(|at| format!(", t{at} AS (SELECT id FROM t{} WHERE id > 4)", at - 1));
+    let query = format!("WITH t0 AS (SELECT id FROM orders){} SELECT id FROM t59", String::from_iter(steps));
+    assert_eq!(run(&query), "id\n5\n");
 }
 
 const AS_WRITTEN: &str = "SET datafusion.optimizer.join_reordering = false;";

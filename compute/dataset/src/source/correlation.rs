@@ -14,14 +14,14 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{
-    BinaryExpr, Distinct, Expr, FetchType, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Operator,
-    Subquery, ident, lit,
+    Distinct, Expr, FetchType, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Subquery, ident, lit,
 };
 
 use crate::error::unreadable;
+use crate::source::conditions::{conjuncts, equality, is_constant_subquery, is_subquery};
 use crate::source::single_row::{SingleRow, is_total, keeps_first_row};
 
-const BELOW_AGGREGATE: &str = "below an aggregate or DISTINCT, except by `inner = outer`";
+const BELOW_AGGREGATE: &str = "below an aggregate, a window function or DISTINCT, except by `inner = outer`";
 const BELOW_TOTAL: &str = "below grouping sets, or below a nested total";
 
 /// What the query above a plan depends on.
@@ -83,13 +83,13 @@ impl Correlations {
         match plan {
             LogicalPlan::SubqueryAlias(_) => plan.map_children(|input| self.prepare_lateral(input, join)),
             LogicalPlan::Subquery(mut subquery) => {
-                // DataFusion gives nulls instead of a row that `HAVING` removes.
-                let is_wrong = |row: SingleRow| match join {
-                    JoinType::Left => !row.is_plain(&subquery) && !is_simple(&subquery.subquery),
-                    _ => !row.is_plain(&subquery),
+                // DataFusion gives nulls instead of constants, and instead of a row that `HAVING` removes.
+                let is_right = |row: SingleRow| {
+                    row.is_plain(&subquery)
+                        || join == JoinType::Left && row.selects_aggregates() && is_simple(&subquery.subquery)
                 };
-                if SingleRow::of(&subquery.subquery)?.is_some_and(is_wrong) {
-                    return Err(refusal("below HAVING or a nested total in a lateral join"));
+                if !SingleRow::of(&subquery.subquery)?.is_none_or(is_right) {
+                    return Err(refusal("in a lateral total that has more than a list of aggregates"));
                 }
                 self.simplify(&mut subquery, Need::AllRows)?;
                 Ok(Transformed::yes(LogicalPlan::Subquery(subquery)))
@@ -140,6 +140,7 @@ impl Correlations {
         let need_of_inputs = match plan {
             LogicalPlan::Filter(_) | LogicalPlan::Join(_) if need == Need::AnyRow => Need::DistinctRows,
             LogicalPlan::Aggregate(it) if !it.aggr_expr.is_empty() => Need::AllRows,
+            LogicalPlan::Window(_) => Need::AllRows,
             _ => need,
         };
         let mut pulled = Pulled::default();
@@ -161,7 +162,7 @@ impl Correlations {
                 LogicalPlanBuilder::from(it.input).project(with_keys(it.expr, &pulled))?.build()?
             }
             rows if is_total(&rows) => return Err(refusal(BELOW_TOTAL)),
-            LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_)
+            LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Window(_)
                 if pulled.has_inequality && need_of_inputs == Need::AllRows =>
             {
                 return Err(refusal(BELOW_AGGREGATE));
@@ -169,6 +170,11 @@ impl Correlations {
             LogicalPlan::Aggregate(it) => {
                 let groups = with_keys(it.group_expr, &pulled);
                 LogicalPlanBuilder::from(it.input).aggregate(groups, it.aggr_expr)?.build()?
+            }
+            LogicalPlan::Window(it) => {
+                let functions =
+                    it.window_expr.into_iter().map(|function| partitioned(function, &pulled.keys));
+                LogicalPlanBuilder::from(it.input).window(functions)?.build()?
             }
             LogicalPlan::Limit(it) if need == Need::AnyRow && keeps_first_row(&it) => {
                 Arc::unwrap_or_clone(it.input)
@@ -182,7 +188,6 @@ impl Correlations {
             | LogicalPlan::Join(_)
             | LogicalPlan::Unnest(_)) => rows.recompute_schema()?,
             LogicalPlan::Limit(_) => return Err(refusal("below LIMIT or OFFSET")),
-            LogicalPlan::Window(_) => return Err(refusal("below a window function")),
             _ => return Err(refusal("below UNION, DISTINCT ON or a recursion")),
         };
         Ok((rows, pulled))
@@ -190,7 +195,7 @@ impl Correlations {
 
     fn pull_from_filter(&self, filter: Filter, pulled: &mut Pulled) -> Result<LogicalPlan> {
         let (correlated, local): (Vec<_>, Vec<_>) =
-            split_conjunction(&filter.predicate).into_iter().cloned().partition(Expr::contains_outer);
+            conjuncts(&filter.predicate).into_iter().partition(Expr::contains_outer);
         let mut selected = columns(&filter.input);
         let mut key_for = |operand: Expr| {
             let name = self.next_name();
@@ -199,11 +204,11 @@ impl Correlations {
             ident(name)
         };
         for condition in correlated {
-            if has_subquery(&condition) {
+            if condition.exists(|part| Ok(is_subquery(part) && !is_constant_subquery(part)))? {
                 return Err(refusal("in a condition with another subquery"));
             }
-            pulled.conditions.push(match equality(&condition) {
-                Some((inner, outer)) => key_for(inner.clone()).eq(outer.clone()),
+            pulled.conditions.push(match equality(&condition, filter.input.schema()) {
+                Some((inner, outer)) => key_for(inner).eq(outer.clone()),
                 None if !condition.any_column_refs() => key_for(lit(true)).eq(condition),
                 None => {
                     pulled.has_inequality = true;
@@ -222,19 +227,18 @@ impl Correlations {
     }
 }
 
-pub fn is_subquery(expression: &Expr) -> bool {
-    matches!(
-        expression,
-        Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_) | Expr::ScalarSubquery(_)
-    )
-}
-
-pub fn has_subquery(expression: &Expr) -> bool {
-    expression.exists(|part| Ok(is_subquery(part))).unwrap_or(false)
-}
-
 fn columns(plan: &LogicalPlan) -> Vec<Expr> {
     plan.schema().columns().into_iter().map(Expr::Column).collect()
+}
+
+/// Adds keys to the `PARTITION BY` of a window function, which keeps its name.
+fn partitioned(function: Expr, keys: &[Expr]) -> Expr {
+    let name = function.schema_name().to_string();
+    let mut function = function.unalias();
+    if let Expr::WindowFunction(call) = &mut function {
+        call.params.partition_by.extend_from_slice(keys);
+    }
+    function.alias(name)
 }
 
 fn refusal(place: &str) -> DataFusionError {
@@ -249,16 +253,8 @@ fn is_correlated(plan: &LogicalPlan) -> bool {
         && (plan.contains_outer_reference() || plan.inputs().into_iter().any(is_correlated))
 }
 
-/// Returns the inner and the outer operand, if a condition is an equality of such.
-fn equality(condition: &Expr) -> Option<(&Expr, &Expr)> {
-    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return None };
-    [(&**left, &**right), (&**right, &**left)]
-        .into_iter()
-        .find(|(inner, outer)| !inner.contains_outer() && !outer.any_column_refs())
-}
-
-/// Returns true if a subquery needs no keys. It is one `SELECT`, only its `WHERE` refers to the outer query, and
-/// the columns involved have unique names.
+/// Returns true if a subquery needs no keys. It is one `SELECT`, only its `WHERE` refers to the outer query,
+/// and the columns involved have unique names.
 fn is_simple(plan: &LogicalPlan) -> bool {
     let LogicalPlan::Projection(projection) = plan else { return false };
     let below_having = match &*projection.input {
@@ -273,7 +269,7 @@ fn is_simple(plan: &LogicalPlan) -> bool {
     let conditions =
         Vec::from_iter(split_conjunction(&filter.predicate).into_iter().filter(|it| it.contains_outer()));
     let can_be_grouped = |groups: &Vec<Expr>| {
-        let is_key = |condition: &&Expr| match equality(condition) {
+        let is_key = |condition: &&Expr| match equality(condition, filter.input.schema()) {
             Some((inner, _)) => inner.try_as_col().is_some(),
             // DataFusion finds an equality that all alternatives have, or refuses the query.
             None => groups.is_empty() && condition.any_column_refs(),

@@ -10,7 +10,8 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    Distinct, Expr, FetchType, Limit, LogicalPlan, LogicalPlanBuilder, Subquery, binary_expr, lit, when,
+    Distinct, Expr, FetchType, Limit, LogicalPlan, LogicalPlanBuilder, SkipType, Subquery, binary_expr, lit,
+    when,
 };
 
 /// Returns true for an aggregate that may have a row although its input is empty.
@@ -20,7 +21,8 @@ pub fn is_total(plan: &LogicalPlan) -> bool {
 }
 
 pub fn keeps_first_row(limit: &Limit) -> bool {
-    limit.skip.is_none() && matches!(limit.get_fetch_type(), Ok(FetchType::Literal(None | Some(1..))))
+    matches!(limit.get_skip_type(), Ok(SkipType::Literal(0)))
+        && matches!(limit.get_fetch_type(), Ok(FetchType::Literal(None | Some(1..))))
 }
 
 /// A subquery that equals `SELECT selected FROM aggregate HAVING having`.
@@ -88,10 +90,18 @@ impl<'a> SingleRow<'a> {
             && aggregate.aggr_expr.iter().all(is_nullable)
     }
 
-    /// Returns true if the subquery has nothing but a select list above its total.
+    /// Returns true if the subquery has nothing but a list of aggregates above its total.
     pub fn is_plain(&self, subquery: &Subquery) -> bool {
-        matches!(&*subquery.subquery, LogicalPlan::Projection(it) if Arc::ptr_eq(&it.input, self.aggregate))
-            && self.selected.iter().all(|it| it.any_column_refs() && !it.contains_outer())
+        let mut plan = &subquery.subquery;
+        while let LogicalPlan::Projection(projection) = &**plan {
+            plan = &projection.input;
+        }
+        Arc::ptr_eq(plan, self.aggregate) && self.selects_aggregates()
+    }
+
+    /// Returns true if each selected value depends on the total, and on nothing else.
+    pub fn selects_aggregates(&self) -> bool {
+        self.selected.iter().all(|it| it.any_column_refs() && !it.contains_outer())
     }
 
     /// Returns the outer query's expression for one of the subquery.

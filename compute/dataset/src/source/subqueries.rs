@@ -16,7 +16,8 @@ use datafusion::logical_expr::{
     Subquery, lit, when,
 };
 
-use crate::source::correlation::{Correlations, has_subquery, is_subquery};
+use crate::source::conditions::{has_subquery, is_subquery};
+use crate::source::correlation::Correlations;
 use crate::source::single_row;
 
 /// What a filter does with the value of a part of its condition.
