@@ -137,9 +137,12 @@ const PITFALLS: [(&str, &str); 38] = [
          IN (SELECT count(*) < 0 OR id > 3 FROM lines WHERE n = id) ORDER BY 1",
         "1 2 3",
     ),
-    ("SELECT id FROM orders WHERE (id > 0) IS DISTINCT FROM nullif(id > 1, true) IS DISTINCT FROM true", "0"),
     (
-        "SELECT (SELECT c FROM (SELECT count(*) AS c FROM lines WHERE n = id AND n < 1)) AS c FROM orders \
+        "SELECT count(*) FROM orders WHERE nullif(id > 0, false) IS DISTINCT FROM (id > 1) IS DISTINCT FROM true",
+        "4",
+    ),
+    (
+        "SELECT (SELECT c FROM (SELECT count(*) AS c FROM lines WHERE n = id AND n < 1) t) AS c FROM orders \
          ORDER BY id LIMIT 2",
         "1 0",
     ),
@@ -269,9 +272,10 @@ fn a_subquery_that_cannot_run_is_refused_with_a_remedy() {
 }
 
 #[test]
-fn a_long_chain_of_queries_is_planned() {
-    let steps = (1..60).map(|at| format!(", t{at} AS (SELECT id FROM t{} WHERE id > 4)", at - 1));
-    let query = format!("WITH t0 AS (SELECT id FROM orders){} SELECT id FROM t59", String::from_iter(steps));
+fn deeply_nested_queries_are_planned() {
+    let query = (0..20).fold("SELECT id FROM orders".to_owned(), |inner, at| {
+        format!("SELECT id FROM ({inner}) t{at} WHERE id > 4")
+    });
     assert_eq!(run(&query), "id\n5\n");
 }
 
