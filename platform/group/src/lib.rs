@@ -10,6 +10,7 @@
 //! | module | decides |
 //! |---|---|
 //! | [`orderer`] | the order of commands, by a consensus core; retention of the log, changes of the membership, quiescence |
+//! | [`catch_up`] | how long the log and compacted records are kept for a replica that needs a snapshot |
 //! | [`machine`] | what committed entries do to the state of a [`Kind`], and when reads may be served |
 //! | [`commits`], [`transactions`] | a group's part in transactions across groups; their messages and clients |
 //! | [`cluster`] | where groups have their replicas, which of them a member starts and removes, and whether each group can serve requests |
@@ -21,6 +22,7 @@
 
 extern crate alloc;
 
+pub mod catch_up;
 pub mod cluster;
 pub mod commits;
 mod kind;

@@ -36,6 +36,7 @@ pub use quiescence::Resting;
 use quiescence::{Quiescence, may_follow, may_rest};
 use reads::Reads;
 use reconciler::{Action, Reconciler};
+pub(crate) use retention::ENTRY_BYTES;
 use retention::Retention;
 
 /// The id of the read that confirms that this replica still leads. The `Reconciler`, which changes the

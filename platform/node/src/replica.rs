@@ -15,6 +15,7 @@
 //! waiting, so the orderer and the machine publish that state in a [`Replica`].
 
 pub mod apply;
+mod catch_up;
 pub mod census;
 pub mod checkpoint;
 pub mod clock;
@@ -57,13 +58,13 @@ use crate::node::groups::GroupId;
 use crate::node::peers::registry::PeerAddresses;
 use crate::node::pools::Task;
 use crate::node::shutdown::Shutdown;
+use catch_up::HeldLog;
 use checkpoint::Progress;
 use cluster_view::ClusterView;
 pub use error::RequestError;
 use fitness::Fitness;
 use handles::{AnyMachine, AnyOrderer};
 use leadership::Leadership;
-use paging::CatchingUp;
 use unsaved_log::UnsavedLog;
 use waiters::Waiters;
 
@@ -126,7 +127,7 @@ pub struct Replica {
     pub index: IndexMemory,
     /// True once the index is in the state file, so that applying an entry may wait for the disk.
     is_index_paged: AtomicBool,
-    catching_up: Mutex<CatchingUp>,
+    held_log: Mutex<HeldLog>,
     pub unsaved: Unsaved,
     pub unsaved_log: UnsavedLog,
     /// The processor time of ordering, applying and checkpoints, and what the kind's host adds.
@@ -169,7 +170,7 @@ impl Replica {
             files_lock: Mutex::new(()),
             index: IndexMemory::new(&node.accounts.indexes),
             is_index_paged: false.into(),
-            catching_up: Mutex::default(),
+            held_log: Mutex::new(HeldLog::new(&node.accounts.extra_log)),
             unsaved: Unsaved::new(&node.accounts.unsaved),
             unsaved_log: UnsavedLog::default(),
             meter: Arc::default(),

@@ -20,7 +20,7 @@ const MIN_SHED_BYTES: usize = 64 << 10;
 const MIN_UNNEEDED_BYTES: usize = 256 << 10;
 
 /// The memory that an entry takes besides its data.
-const ENTRY_BYTES: usize = 128;
+pub(crate) const ENTRY_BYTES: usize = 128;
 
 #[derive(Debug)]
 pub(crate) struct Retention {

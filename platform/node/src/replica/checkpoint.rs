@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use quorate_group::catch_up::CompactionDelay;
 use quorate_kv::{Meta, Size, State, Storage};
 use quorate_protocol::Index;
 use quorate_storage::{StorageError, Store};
 
 use super::Replica;
 use super::handles::AnyMachine;
-use super::paging::CompactionDelay;
 
 /// The conditions under which a checkpoint is due. Each kind of group has its own.
 #[derive(Clone, Copy, Debug)]
@@ -141,11 +141,12 @@ impl Checkpointer {
         if is_verifying { Some(CHECK_INTERVAL) } else { delay }
     }
 
-    /// Returns true if compacted records are kept for now, for the sake of a replica that is away.
+    /// Returns true if compacted records are kept for now, for the sake of a replica that is away, or is
+    /// catching up and may need a further snapshot.
     fn delays_compaction(&mut self) -> bool {
         let Checkpointer { replica, delay, .. } = self;
         replica.is_index_paged.load(Ordering::Relaxed)
-            && delay.applies(replica.is_any_replica_away(), replica.node.now_ms())
+            && delay.applies(replica.holds_log() || replica.is_any_replica_away(), replica.node.now_ms())
             && !replica.node.peers.detector().is_disk_full()
     }
 
@@ -194,6 +195,9 @@ impl Checkpointer {
     /// Reports the last checkpoint again once its entries are old enough to be removed, since an idle group
     /// takes no further one. Returns the delay until then.
     fn release_log(&mut self) -> Option<Duration> {
+        if self.is_log_retained && self.replica.holds_log() {
+            return Some(QUIET_INTERVAL);
+        }
         let timeout = Duration::from_millis(self.replica.node.config.election_timeout_ms);
         let remaining = ((RETAINED_TIMEOUTS + 1) * timeout).checked_sub(self.saved_at.elapsed());
         if remaining.is_none() && std::mem::take(&mut self.is_log_retained) {

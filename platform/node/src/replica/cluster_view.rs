@@ -52,6 +52,15 @@ struct View {
     heard: BTreeSet<NodeId>,
 }
 
+impl View {
+    fn set_progress(&mut self, status: &Status) {
+        self.progress.clear();
+        if status.role == Role::Leader {
+            self.progress.extend_from_slice(&status.peers);
+        }
+    }
+}
+
 impl ClusterView {
     /// Creates the view. `meta` is from the group's state at startup. `first` is the first group's view, or
     /// `None` if this is the first group.
@@ -160,11 +169,13 @@ impl ClusterView {
         (known.last, known.settled) = (status.last, settled);
         known.base = status.base.index;
         known.chosen = ReplicaReport::chosen(status.commit, caps);
-        known.progress.clear();
-        if status.role == Role::Leader {
-            known.progress.extend_from_slice(&status.peers);
-        }
+        known.set_progress(status);
         is_new
+    }
+
+    /// Records only how far the followers have come.
+    pub(super) fn set_progress(&self, status: &Status) {
+        self.known.write().set_progress(status);
     }
 
     /// Records the members of a peer's roster as unconfirmed peers (which this member connects to, too),

@@ -194,35 +194,42 @@ impl<C: Core> Driver<C> {
         match input {
             Input::Core(Event::Receive { from, .. }) => self.replica.view.set_heard(from, true),
             Input::Core(Event::LinkReset(peer)) => self.replica.view.set_heard(peer, false),
-            Input::Core(Event::SnapshotSent { to, ok: false }) => self.replica.abandon_catch_up(to),
+            Input::Core(Event::SnapshotSent { to, ok }) => self.replica.end_sending(to, ok),
             _ => {}
         }
         match input {
-            Input::Core(Event::Compact(_)) if self.replica.holds_log() => {}
-            Input::Core(Event::Compact(_)) => self.compact(input),
-            Input::Core(Event::SnapshotReady { to, .. }) => self.offer_image(to, input),
+            Input::Core(Event::Compact(saved)) => self.compact(saved),
+            Input::Core(Event::SnapshotReady { to, id, .. }) => self.offer_image(to, id.index, input),
             _ => self.step(input),
         }
     }
 
-    fn compact(&mut self, input: Input<C::Message>) {
+    fn compact(&mut self, saved: Index) {
         self.extra_log.resize(0);
+        // Judged by older progress, no follower would ever have caught up with a checkpoint this recent.
+        self.replica.view.set_progress(&self.orderer.core().status());
+        let floor = self.replica.catch_up_floor();
         self.orderer.set_may_retain_extra(self.extra_log.account().room() > 0);
         self.orderer.set_any_replica_away(self.replica.is_any_replica_away());
-        self.step(input);
-        self.extra_log.resize(self.orderer.extra_retained_bytes());
+        self.step(Event::Compact(floor.map_or(saved, |floor| floor.min(saved))).into());
+        // What is kept for the receiver of a snapshot has a charge of its own.
+        if floor.is_none() {
+            self.extra_log.resize(self.orderer.extra_retained_bytes());
+        }
     }
 
     /// Tells the core that a snapshot is ready for a peer, and drops the snapshot unless the core sends it.
     /// This looks at the core's outputs, not at its role, because under Zab a candidate sends snapshots to
     /// its followers before it is the leader.
-    fn offer_image(&mut self, to: NodeId, ready: Input<C::Message>) {
+    fn offer_image(&mut self, to: NodeId, covered: Index, ready: Input<C::Message>) {
         self.orderer.step(ready, &mut self.outputs);
         let sends_it = |output: &Output<C::Message>| match output {
             Output::Core(Effect::Send { message, .. }) => C::carries_snapshot(message).is_some(),
             _ => false,
         };
-        if !self.outputs.iter().any(sends_it) {
+        if self.outputs.iter().any(sends_it) {
+            self.replica.begin_catch_up(to, covered);
+        } else {
             self.replica.node.peers.drop_staged_image(self.replica.id, to);
         }
         self.carry_out();

@@ -84,7 +84,6 @@ fn pin(
         )) {
             Some(PeerResponse::Position { applied_index, revision }) => {
                 follower = Some(Position { applied_index, revision });
-                replica.begin_catch_up(to);
             }
             // Asking again costs far less than sending everything.
             _ => return Ok(None),

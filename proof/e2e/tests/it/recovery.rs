@@ -22,6 +22,7 @@ const AT_ONCE: u64 = 64;
 
 quorate_harness::under_each_protocol!(
     async followers_and_leaders_come_back_from_a_clean_stop,
+    one_snapshot_suffices_although_the_group_keeps_writing,
     a_leader_that_slept_ends_no_lease_that_others_kept_alive
 );
 
@@ -101,6 +102,55 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
         let names: Vec<_> = leftovers.flatten().map(|entry| entry.file_name()).collect();
         assert!(names.len() <= 3, "member {at} keeps old state: {names:?}");
     }
+}
+
+/// If the writer stalls, the follower catches up, and may rightly need a snapshot for the later writes. So
+/// there are several attempts. A leader that does not keep its log fails each of them.
+async fn one_snapshot_suffices_although_the_group_keeps_writing(protocol: &str) {
+    let mut counts = Vec::new();
+    while counts.last() != Some(&1) {
+        assert!(counts.len() < 4, "snapshots in each attempt: {counts:?}");
+        counts.push(snapshots_for_a_return_under_writes(protocol).await);
+    }
+}
+
+/// The leader retains only five entries, and its link to a returning follower is slow. So it takes several
+/// checkpoints between two batches of entries for that follower.
+async fn snapshots_for_a_return_under_writes(protocol: &str) -> usize {
+    let setup = setup(3).protocol(protocol).with_stable_leader().flag("--snapshot-count=5").proxied();
+    let mut cluster = Cluster::prepare(setup);
+    let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
+    cluster.start_all();
+    let leader = cluster.leader().await;
+    let away = (leader + 1) % 3;
+    let mut client = cluster.client(leader).await;
+    // Each compaction causes a checkpoint.
+    let mut write = async || {
+        let revision = client.put("k", "v", None).await.expect("put").header().expect("header").revision();
+        client.compact(revision, None).await.expect("compacted");
+    };
+    cluster.agree().await;
+    cluster.kill(away);
+    for _ in 0..20 {
+        write().await;
+    }
+    cluster.await_checkpoint(&[leader]).await;
+    let link = (u64::from_str_radix(&cluster.id(leader, leader), 16).expect("an id"), away);
+    proxies.set(link, |rule| rule.delay = Duration::from_millis(400));
+    let installed = |cluster: &Cluster| cluster.log(away).matches("from the leader is installed").count();
+    let before = installed(&cluster);
+    cluster.launch(away);
+    let begun = Instant::now();
+    let mut written_since = 0;
+    while written_since < 100 {
+        assert!(begun.elapsed() < TIMEOUT, "no snapshot arrives: {}", cluster.post_mortem());
+        write().await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        written_since += usize::from(installed(&cluster) > before);
+    }
+    cluster.agree().await;
+    tokio::task::block_in_place(|| drop(proxies));
+    installed(&cluster) - before
 }
 
 /// A member that is briefly stopped is caught up from the log. A clean stop of all members loses nothing.

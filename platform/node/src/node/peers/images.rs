@@ -40,7 +40,7 @@ impl Peers {
             drop(images);
             return self.report_sent(group, to, false);
         };
-        *images.sending.entry(group).or_default() += 1;
+        *images.sending.entry((group, to)).or_default() += 1;
         drop(images);
         let peers = Arc::clone(self);
         let started = threads::spawn(move || {
@@ -51,7 +51,7 @@ impl Peers {
                 tracing::warn!(to = peers.name_of(to), "a snapshot did not arrive: {error}");
             }
             peers.images.lock().sent_permille.remove(&(group, to.0));
-            peers.end_sending(group);
+            peers.end_sending(group, to);
             if sent.is_err() {
                 // Wait before reporting the failure, because the core retries as soon as it learns of it.
                 std::thread::sleep(RETRY_INTERVAL);
@@ -60,7 +60,7 @@ impl Peers {
         });
         if let Err(error) = started {
             tracing::warn!(to = self.name_of(to), "a snapshot is sent later: {error}");
-            self.end_sending(group);
+            self.end_sending(group, to);
             self.report_sent(group, to, false);
         }
     }
@@ -70,10 +70,10 @@ impl Peers {
         self.images.lock().sent_permille.clone()
     }
 
-    fn end_sending(&self, group: GroupId) {
-        if let Some(count) = self.images.lock().sending.get_mut(&group) {
-            *count -= 1;
-        }
+    fn end_sending(&self, group: GroupId, to: NodeId) {
+        let sending = &mut self.images.lock().sending;
+        sending.entry((group, to)).and_modify(|count| *count -= 1);
+        sending.retain(|_, count| *count > 0);
     }
 
     fn report_sent(&self, group: GroupId, to: NodeId, ok: bool) {

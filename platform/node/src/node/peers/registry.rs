@@ -68,13 +68,13 @@ impl GroupMessage {
     }
 }
 
-/// The snapshots that are waiting to be sent (*staged*) or are being sent, by group.
+/// The snapshots that are waiting to be sent (*staged*) or are being sent, by group and receiver.
 #[derive(Default)]
 pub(super) struct Images {
     /// Snapshots that are kept open until the core sends the message that refers to them.
     pub staged: BTreeMap<(GroupId, NodeId), ImageReader>,
-    pub sending: BTreeMap<GroupId, usize>,
-    /// How much of each snapshot in transit has been sent, by group and receiver.
+    pub sending: BTreeMap<(GroupId, NodeId), usize>,
+    /// How much of each snapshot in transit has been sent.
     pub sent_permille: BTreeMap<(GroupId, u64), u32>,
 }
 
@@ -249,10 +249,9 @@ impl Peers {
         drop(dropped);
     }
 
-    /// Returns true while a snapshot of this group is being sent. The log is not compacted meanwhile, because
-    /// the receiver would then need another snapshot right after this one.
-    pub fn is_sending_image(&self, group: GroupId) -> bool {
-        self.images.lock().sending.get(&group).is_some_and(|&count| count > 0)
+    /// Returns true while a snapshot of this group is being sent to this peer.
+    pub fn is_sending_image(&self, group: GroupId, to: NodeId) -> bool {
+        self.images.lock().sending.contains_key(&(group, to))
     }
 
     /// Returns the number of peers that are connected.
