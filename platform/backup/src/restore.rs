@@ -147,7 +147,7 @@ impl Restore {
         }
         if self.new_name.is_some() && entries.len() > 1 {
             return Err(ClientError::Input(
-                "--as renames one keyspace, bucket, topic or cache: give --only once".into(),
+                "--as renames one keyspace, bucket, topic, cache or virtual host: give --only once".into(),
             ));
         }
         for kind in &session.kinds {

@@ -130,9 +130,11 @@ const LOCAL: [&str; 8] = ["completions", "dev", "init", "join", "manual", "mirro
 /// Hides the shared flags in the help of each command, so that only the help of `quorate` itself lists them.
 fn with_short_help(mut command: clap::Command) -> clap::Command {
     command.build();
+    let shared = command.get_arguments().filter(|arg| arg.is_global_set());
+    let shared = Vec::from_iter(shared.map(|arg| arg.get_id().clone()));
     command.mut_subcommands(|command| match LOCAL.contains(&command.get_name()) {
-        true => without_shared_flags(command, None),
-        false => without_shared_flags(command, Some(SHARED_FLAGS)),
+        true => without_shared_flags(command, &shared, None),
+        false => without_shared_flags(command, &shared, Some(SHARED_FLAGS)),
     })
 }
 
@@ -145,9 +147,15 @@ fn described() -> clap::Command {
 const SHARED_FLAGS: &str = "The flags for connections (such as --endpoints and --user), TLS and output (-w) are the same \
                             for all commands: see quorate --help.";
 
-fn without_shared_flags(command: clap::Command, note: Option<&'static str>) -> clap::Command {
-    let command = command.mut_args(|arg| if arg.is_global_set() { arg.hide(true) } else { arg });
-    let command = command.mut_subcommands(|command| without_shared_flags(command, note));
+/// Hides the `shared` flags. A flag that is global only within one command, such as `queue --vhost`, stays.
+fn without_shared_flags(
+    command: clap::Command,
+    shared: &[clap::Id],
+    note: Option<&'static str>,
+) -> clap::Command {
+    let is_shared = |arg: &clap::Arg| arg.is_global_set() && shared.contains(arg.get_id());
+    let command = command.mut_args(|arg| if is_shared(&arg) { arg.hide(true) } else { arg });
+    let command = command.mut_subcommands(|command| without_shared_flags(command, shared, note));
     match note {
         Some(note) => command.after_help(note),
         None => command,

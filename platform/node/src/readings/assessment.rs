@@ -78,7 +78,7 @@ fn by_state(groups: &[Health]) -> Family {
         (vec![("kind", kind.noun().into()), ("state", state.name().into())], Value::Number(count as i64))
     };
     let samples = GroupKind::ALL.into_iter().flat_map(|kind| State::ALL.map(|state| sample(kind, state)));
-    let help = "Keyspaces, buckets, shards and volumes of the cluster, by their state";
+    let help = "Groups and volumes of the cluster, by their kind and state";
     Family { name: "quorate_cluster_groups", help, kind: Gauge, samples: samples.collect() }
 }
 

@@ -199,3 +199,18 @@ fn help_fits_a_terminal() {
         assert!(!lists("--cacert"), "{own}");
     }
 }
+
+#[test]
+fn help_lists_the_flags_that_a_command_shares_with_its_subcommands() {
+    for (words, flag) in [
+        (&["queue"][..], "--vhost"),
+        (&["queue", "list"], "--vhost"),
+        (&["endpoint"], "--cluster"),
+        (&["endpoint", "status"], "--cluster"),
+    ] {
+        let output = quorate().args(words).arg("--help").output().expect("it runs");
+        let help = String::from_utf8(output.stdout).expect("text");
+        let lists = |flag: &str| help.lines().any(|line| line.trim_start().starts_with(flag));
+        assert!(lists(flag) && !lists("--cacert"), "{words:?}: {help}");
+    }
+}

@@ -19,6 +19,7 @@ mod pacing;
 mod queues;
 mod quotas;
 mod routes;
+mod snapshots;
 mod topics;
 mod trash;
 

@@ -24,8 +24,8 @@ pub(super) enum Action {
     },
     /// Change the number of replicas of a bucket's metadata and small objects
     ///
-    /// The data of objects above 8 KiB and of multipart uploads always has the number of replicas that
-    /// `quorate replicas` shows.
+    /// The data of objects above 8 KiB and of multipart uploads has the number of replicas that
+    /// `quorate replicas` shows, or the erasure code of `quorate files erasure`.
     Set {
         name: String,
         /// Number of replicas; 0 uses the number that `quorate replicas` shows

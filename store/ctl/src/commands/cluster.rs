@@ -26,10 +26,12 @@ use view::View;
 /// How long a failure must last before `quorate status` reports it.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// Show or set the number of replicas of each keyspace, bucket, shard of topics and volume (a store for data)
+/// Show or set the number of replicas of each keyspace, bucket, cache, virtual host, shard of topics and
+/// volume (a store for data)
 #[derive(Debug, Clone, clap::Args)]
 pub struct Replicas {
-    /// The new number of replicas. Keyspaces and buckets with their own --replicas setting keep that setting
+    /// The new number of replicas. Keyspaces, buckets, caches and virtual hosts with their own --replicas
+    /// setting keep that setting
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     number: Option<u32>,
     #[command(flatten)]
@@ -93,7 +95,7 @@ pub(super) fn backup_age_seconds(status: &pb::ClusterStatusResponse) -> Option<u
     (status.last_backup_ms > 0).then(|| now_ms().saturating_sub(status.last_backup_ms) / 1000)
 }
 
-/// Lists every keyspace, bucket, shard and volume with its state.
+/// Lists every group and volume with its state.
 pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
     let request = pb::ClusterStatusRequest { all_groups: true, ..Default::default() };
     let mut view = View::ask(&context.client, &request).await?;

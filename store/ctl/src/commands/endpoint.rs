@@ -13,7 +13,8 @@ use super::{Context, cluster, fields, json};
 /// down
 #[derive(Debug, Clone, clap::Args)]
 pub struct Status {
-    /// List the state of every keyspace, bucket, shard of topics and volume instead of the members
+    /// List the state of every keyspace, bucket, cache, virtual host, shard of topics and volume instead of
+    /// the members
     #[arg(long)]
     groups: bool,
 }

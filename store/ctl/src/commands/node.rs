@@ -68,15 +68,14 @@ impl Nodes {
                 let member = set(&forced, &member, |settings| settings.drained = true).await?.id;
                 let time = context.client.whole_timeout().unwrap_or(Duration::MAX);
                 let drained = tokio::time::timeout(time, wait_until_empty(context, member)).await;
-                done(
-                    context,
-                    &drained.map_err(|_| not_done(time))??,
-                    "has no replicas of keyspaces, buckets, caches, shards or volumes",
-                )
+                let what = "has no replicas of keyspaces, buckets, caches, virtual hosts, shards or volumes";
+                done(context, &drained.map_err(|_| not_done(time))??, what)
             }
             Action::Undrain { member } => {
                 let node = set(context, &member, |settings| settings.drained = false).await?;
-                done(context, &node, "may have replicas of keyspaces, buckets, caches, shards and volumes")
+                let what =
+                    "may have replicas of keyspaces, buckets, caches, virtual hosts, shards and volumes";
+                done(context, &node, what)
             }
             Action::Zone { member, zone } => {
                 let node = set(context, &member, |settings| settings.zone = zone).await?;

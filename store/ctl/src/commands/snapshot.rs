@@ -14,7 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_api::proto::quorate::{AccessKeyListRequest, BucketListRequest, KeyspaceListRequest};
+use quorate_api::proto::quorate::{
+    AccessKeyListRequest, BucketListRequest, CacheListRequest, KeyspaceListRequest, TopicListRequest,
+    VirtualHostListRequest,
+};
 use quorate_api::rpc::Rpc;
 use quorate_client::{ClientError, Connection};
 use serde_json::json;
@@ -35,7 +38,8 @@ pub struct Snapshot {
 enum Action {
     /// Save one keyspace to a file that only the file's owner can read
     ///
-    /// Other keyspaces, buckets and access keys are left out: `quorate backup` saves everything.
+    /// Other keyspaces, buckets, access keys, topics, caches and virtual hosts are left out: `quorate backup`
+    /// saves everything.
     ///
     /// The command fails if no data arrives for a minute. If --command-timeout is given, it limits the total
     /// time.
@@ -49,8 +53,7 @@ enum Action {
 /// The longest wait for the next chunk of the snapshot. The whole transfer may take any time, unless
 /// `--command-timeout` is given.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
-/// The timeout for listing keyspaces, buckets and access keys. The lists serve only to warn about what a
-/// snapshot leaves out.
+/// The timeout for the lists that serve only to warn about what a snapshot leaves out.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The length of the checksum at the end of the file.
 const SUM_BYTES: usize = 32;
@@ -81,23 +84,29 @@ impl Snapshot {
     }
 }
 
-/// Warns about the data that the snapshot leaves out: buckets, access keys and other keyspaces. If the server
-/// cannot list one of these, for example because it is an etcd or has no majority, that list counts as empty.
+/// Warns about each kind of data that the cluster has and the snapshot leaves out. If the server cannot list
+/// a kind, for example because it is an etcd or has no majority, that list counts as empty.
 async fn warn_of_the_rest(connection: &Connection) {
     if connection.metadata().iter().any(|(name, value)| *name == "quorate-keyspace" && value != "default") {
         return eprintln!(
             "quorate: a snapshot lacks the keyspace's settings; `quorate backup` saves everything"
         );
     }
-    let (keyspaces, buckets, keys) = tokio::join!(
+    let (keyspaces, buckets, keys, topics, caches, hosts) = tokio::join!(
         listed(connection, KeyspaceListRequest {}),
         listed(connection, BucketListRequest {}),
         listed(connection, AccessKeyListRequest {}),
+        listed(connection, TopicListRequest { without_offsets: true }),
+        listed(connection, CacheListRequest { leaders: false }),
+        listed(connection, VirtualHostListRequest { usage: false }),
     );
     let counts = [
         ("buckets", buckets.buckets.len()),
         ("access keys", keys.keys.len()),
         ("other keyspaces", keyspaces.keyspaces.len()),
+        ("topics", topics.topics.len()),
+        ("caches", caches.caches.len()),
+        ("virtual hosts", hosts.virtual_hosts.len()),
     ];
     let rest: Vec<&str> = counts.iter().filter(|(_, count)| *count > 0).map(|(what, _)| *what).collect();
     if !rest.is_empty() {

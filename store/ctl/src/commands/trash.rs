@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::output::with_commas;
 use super::{Context, Force, run_repeatable};
 
-/// List, restore and purge deleted keyspaces, topics, caches and applications
+/// List, restore and purge deleted keyspaces, topics, caches, virtual hosts and applications
 #[derive(Debug, Clone, clap::Args)]
 pub struct Trash {
     #[command(subcommand)]

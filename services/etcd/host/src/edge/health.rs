@@ -3,7 +3,7 @@
 //! | path | checks |
 //! |---|---|
 //! | `/health` | alarms, the leader, a linearizable read; with `serializable=true`, only alarms and a local read |
-//! | `/health/cluster` | that every keyspace, bucket and volume of the cluster is known to serve |
+//! | `/health/cluster` | that every group and volume of the cluster is known to serve |
 //! | `/livez` | a local read: if that fails, a restart may help |
 //! | `/readyz` | data corruption, a local and a linearizable read, and that the member is not a learner |
 //! | `/livez/CHECK`, `/readyz/CHECK` | only that check |

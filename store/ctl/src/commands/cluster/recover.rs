@@ -18,7 +18,8 @@ use crate::commands::names::{MemberArgument, Names};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Recover keyspaces, buckets, caches and shards of topics that have lost most of their replicas for good
+/// Recover keyspaces, buckets, caches, virtual hosts and shards of topics that have lost most of their
+/// replicas for good
 ///
 /// Without --apply, this only prints the plan. Each of them that has no majority continues from its most
 /// up-to-date remaining replica. Writes that only the lost members had are gone.
@@ -144,7 +145,7 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
         }
     }
     if plan.groups.is_empty() {
-        lines.push("Every keyspace, bucket, cache, shard and volume has a majority".into());
+        lines.push("Every keyspace, bucket, cache, virtual host, shard and volume has a majority".into());
     }
     lines.extend(of_topics(plan).into_iter().map(String::from));
     lines
