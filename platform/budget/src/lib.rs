@@ -10,6 +10,7 @@
 //! | [`IndexMemory`] | a group's index | writes that add to it are refused |
 //! | [`BulkWrites`] | the large writes that a thread has ready | they take turns |
 //! | [`Pace`], [`Paced`] | the time that a client takes to send or to read | its connection ends |
+//! | [`RateLimit`] | the bytes per second of snapshots for other members | chunks wait |
 //!
 //! A port gets a [`Client`] when it admits a connection. The port then marks each request as in progress,
 //! and reports when it has authenticated the caller. It reserves memory as a [`Lease`] before it buffers
@@ -30,6 +31,7 @@ mod index;
 mod limit;
 mod memory;
 mod pace;
+mod rate_limit;
 mod tenant;
 mod unsaved;
 
@@ -42,6 +44,7 @@ pub use index::{IndexGrowth, IndexMemory};
 pub use limit::{MemoryLimit, Share};
 pub use memory::{Budget, Exhausted, Lease, Memory};
 pub use pace::{Direction, Pace, Paced, TooSlow};
+pub use rate_limit::RateLimit;
 pub use tenant::{Tenant, TenantId, Tenants};
 pub use unsaved::Unsaved;
 

@@ -170,7 +170,7 @@ impl Replica {
             files_lock: Mutex::new(()),
             index: IndexMemory::new(&node.accounts.indexes),
             is_index_paged: false.into(),
-            held_log: Mutex::new(HeldLog::new(&node.accounts.extra_log)),
+            held_log: Mutex::new(HeldLog::new(&node.accounts.catch_up_log)),
             unsaved: Unsaved::new(&node.accounts.unsaved),
             unsaved_log: UnsavedLog::default(),
             meter: Arc::default(),

@@ -67,6 +67,11 @@ pub trait GroupHandle: Send + Sync {
     /// Reports that this peer is connected but has stopped answering. Must not block.
     fn peer_silent(&self, peer: NodeId);
 
+    /// Returns true if a snapshot of the entries up to `covered` is no longer worth sending.
+    fn is_snapshot_outdated(&self, _covered: u64) -> bool {
+        false
+    }
+
     /// Reports whether a snapshot was delivered to this peer.
     fn snapshot_sent(&self, peer: NodeId, ok: bool);
 

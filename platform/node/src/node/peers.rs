@@ -29,7 +29,6 @@ mod liveness;
 pub mod names;
 mod pings;
 pub mod question;
-mod rate_limit;
 pub mod receiver;
 pub mod registry;
 pub mod sender;

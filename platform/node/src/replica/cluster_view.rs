@@ -137,6 +137,11 @@ impl ClusterView {
         followers.filter(|it| known.heard.contains(it) && !lagging.contains(it)).collect()
     }
 
+    /// Returns the index after which this member's log begins.
+    pub(super) fn base(&self) -> Index {
+        self.known.read().base
+    }
+
     /// Returns the match index of a follower, if this replica leads.
     pub fn matched(&self, node: NodeId) -> Option<Index> {
         self.known.read().progress.iter().find(|peer| peer.node == node).map(|peer| peer.matched)

@@ -194,7 +194,7 @@ impl<C: Core> Driver<C> {
         match input {
             Input::Core(Event::Receive { from, .. }) => self.replica.view.set_heard(from, true),
             Input::Core(Event::LinkReset(peer)) => self.replica.view.set_heard(peer, false),
-            Input::Core(Event::SnapshotSent { to, ok }) => self.replica.end_sending(to, ok),
+            Input::Core(Event::SnapshotSent { to, ok: false }) => self.replica.abandon_catch_up(to),
             _ => {}
         }
         match input {

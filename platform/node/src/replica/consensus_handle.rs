@@ -210,6 +210,10 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
         self.core.defer(ConsensusInput::Silent(peer));
     }
 
+    fn is_snapshot_outdated(&self, covered: u64) -> bool {
+        self.replica.is_snapshot_outdated(Index(covered))
+    }
+
     fn snapshot_sent(&self, peer: NodeId, ok: bool) {
         self.core.defer(Event::SnapshotSent { to: peer, ok }.into());
     }

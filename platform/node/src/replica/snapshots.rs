@@ -26,6 +26,10 @@ use crate::node::threads;
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
+/// A group whose log grows by more than this in `BUSY_INTERVAL` needs room for a backlog.
+const BUSY_BYTES: u64 = 256 << 10;
+const BUSY_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Prepares a snapshot for a peer, on a new thread, and tells the core the last entry that the snapshot
 /// covers.
 pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId) {
@@ -34,7 +38,8 @@ pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId
     let machine = Arc::clone(machine);
     let started = threads::spawn(move || {
         let name = replica.node.peers.name_of(to);
-        let pinned = if wait_until_sendable(&replica, to) { pin(&replica, &machine, to) } else { Ok(None) };
+        let is_sendable = wait_until_sendable(&replica, to) && !must_let_others_finish(&replica);
+        let pinned = if is_sendable { pin(&replica, &machine, to) } else { Ok(None) };
         match pinned {
             Ok(Some((image, id, membership))) => {
                 tracing::info!(to = name, group = replica.name(), index = id.index.0, "sending a snapshot");
@@ -66,6 +71,18 @@ fn wait_until_sendable(replica: &Replica, to: NodeId) -> bool {
         std::thread::sleep(RECONNECT_CHECK_INTERVAL);
     }
     true
+}
+
+/// Returns true if this group is busy while other backlogs take half of their shared memory. Otherwise many
+/// busy groups would keep cancelling each other's transfers. A group that needs the snapshot for its quorum
+/// applies nothing, and so does not wait.
+fn must_let_others_finish(replica: &Replica) -> bool {
+    let account = &replica.node.accounts.catch_up_log;
+    let before = replica.unsaved_log.applied_bytes();
+    account.used() > account.room() && {
+        std::thread::sleep(BUSY_INTERVAL);
+        replica.unsaved_log.applied_bytes() > before + BUSY_BYTES
+    }
 }
 
 fn pin(

@@ -23,6 +23,7 @@ const AT_ONCE: u64 = 64;
 quorate_harness::under_each_protocol!(
     async followers_and_leaders_come_back_from_a_clean_stop,
     one_snapshot_suffices_although_the_group_keeps_writing,
+    a_slow_snapshot_is_given_up_before_it_fills_the_leaders_memory,
     a_leader_that_slept_ends_no_lease_that_others_kept_alive
 );
 
@@ -151,6 +152,36 @@ async fn snapshots_for_a_return_under_writes(protocol: &str) -> usize {
     cluster.agree().await;
     tokio::task::block_in_place(|| drop(proxies));
     installed(&cluster) - before
+}
+
+/// The leader may keep 32 MiB for the follower. The snapshot would take more than a minute.
+async fn a_slow_snapshot_is_given_up_before_it_fills_the_leaders_memory(protocol: &str) {
+    let setup = setup(3).protocol(protocol).with_stable_leader().flag("--snapshot-count=5");
+    let mut cluster =
+        Cluster::start(setup.flag("--memory-limit=128MiB").flag("--snapshot-rate-bytes=262144"));
+    let leader = cluster.leader().await;
+    let away = (leader + 1) % 3;
+    let mut client = cluster.client(leader).await;
+    let mut write_mebibytes = async |count| {
+        for _ in 0..2 * count {
+            client.put("k", vec![b'v'; 512 << 10], None).await.expect("put");
+        }
+    };
+    let await_line = async |cluster: &Cluster, line: &str| {
+        let begun = Instant::now();
+        while !cluster.log(leader).contains(line) {
+            assert!(begun.elapsed() < TIMEOUT, "no {line:?}: {}", cluster.log(leader));
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    cluster.agree().await;
+    cluster.kill(away);
+    write_mebibytes(24).await;
+    cluster.await_checkpoint(&[leader]).await;
+    cluster.launch(away);
+    await_line(&cluster, "sending a snapshot").await;
+    write_mebibytes(40).await;
+    await_line(&cluster, "more was written during the transfer").await;
 }
 
 /// A member that is briefly stopped is caught up from the log. A clean stop of all members loses nothing.

@@ -31,6 +31,9 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a thread that waits for the snapshot rate limit checks whether the member is stopping.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+const OUTDATED: &str = "more was written during the transfer than this member can keep for the peer: check the \
+                        peer's disk and link, or raise --snapshot-rate-bytes or --memory-limit";
+
 impl Peers {
     /// Sends the snapshot that `stage_image` has stored for this group and peer, and then sends `message`.
     /// The transfer gets its own thread and connection.
@@ -93,7 +96,12 @@ impl Peers {
         let mut socket = dial(self, to, addresses)?;
         let _tracked = self.track(to, socket.socket());
         let (stream, mut offset) = (u64::from(group), 0);
+        let covered = image.meta().applied_index;
         while let Some(bytes) = image.next_chunk().map_err(io::Error::other)? {
+            // Going on would also keep the state file from reusing its space.
+            if self.groups.get(group).is_some_and(|group| group.is_snapshot_outdated(covered)) {
+                return Err(io::Error::other(OUTDATED));
+            }
             let len = bytes.len() as u64;
             self.send_chunk(&mut socket, SnapshotChunk { stream, offset, last: false, bytes })?;
             self.count_sent(to, len);
@@ -108,13 +116,13 @@ impl Peers {
         socket.finish()?;
         socket.set_read_timeout(Some(ACCEPT_TIMEOUT))?;
         match read_some(&mut socket, &mut [0; 1])? {
-            0 => Err(io::Error::other("the peer refused it")),
+            0 => Err(io::Error::other("the peer has not confirmed it")),
             _ => Ok(()),
         }
     }
 
     /// Sends a chunk when the rate limit allows it. The socket's write timeout ends the attempt if the
-    /// receiver reads nothing; a slow receiver does not end it.
+    /// receiver reads nothing; a slow receiver does not cause a timeout.
     fn send_chunk(&self, socket: &mut Stream, chunk: SnapshotChunk) -> io::Result<()> {
         let mut wait = self.rate_limit.reserve(chunk.bytes.len(), Instant::now());
         while !wait.is_zero() {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use quorate_budget::RateLimit;
 use quorate_config::Url;
 use quorate_detector::{Detector, Timing};
 use quorate_kv::Member;
@@ -21,7 +22,6 @@ use tokio::sync::oneshot;
 
 use super::link::Link;
 use super::names::MemberNames;
-use super::rate_limit::RateLimit;
 use super::stream::PeerTls;
 use super::tunnel::{Purpose, TakeTunnel, Tunnel};
 use crate::node::descriptors::Slots;
