@@ -10,6 +10,9 @@ source .ci/lib/install.sh
 source .ci/lib/clusters.sh
 
 export AWS_EC2_METADATA_DISABLED=true PYTHONPYCACHEPREFIX=$PWD/target/bytecode
+# pyenv looks for this file only from the working directory upwards, and tests start Python in temporary folders.
+PYENV_VERSION=$(<.python-version)
+export PYENV_VERSION
 install_python
 
 # The part `simulate` runs the long tests of these crates, and the part `processes` those of all others.

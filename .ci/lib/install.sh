@@ -13,8 +13,11 @@ install_once() {
 
 # from_pypi FOLDER PACKAGE...
 from_pypi() {
+    # Native modules fit only one release of Python, so the recipe names it.
+    local python
+    python=$(python3 -c 'import sys; print("python%d.%d" % sys.version_info[:2])')
     PIP_ROOT_USER_ACTION=ignore PIP_DISABLE_PIP_VERSION_CHECK=1 \
-        install_once "$1" python3 -m pip install --quiet --no-compile --target "target/$1" "${@:2}"
+        install_once "$1" "$python" -m pip install --quiet --no-compile --target "target/$1" "${@:2}"
 }
 
 # from_conda FOLDER PACKAGE...
@@ -38,8 +41,8 @@ install_etcd() {
 
 # The clients of S3, in the releases that are known to work with each other. DuckDB takes only an extension of its own release.
 install_s3_clients() {
-    from_pypi clients/s3 'boto3[crt]==1.45.8' awscli==1.46.3 s3cmd==2.4.0 duckdb==1.5.5 duckdb-extension-httpfs==1.5.5 \
-        deltalake==1.7.0 'pyiceberg[sql-sqlite]==0.12.0' obstore==0.12.1 pyarrow==27.0.0
+    from_pypi clients/s3 'boto3[crt]==1.45.15' awscli==1.46.3 s3cmd==2.4.0 duckdb==2.0.0 duckdb-extension-httpfs==2.0.0 \
+        deltalake==1.8.0 'pyiceberg[sql-sqlite]==0.12.0' obstore==0.12.1 pyarrow==27.0.0
     from_conda clients/conda rclone restic
 }
 

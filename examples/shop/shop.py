@@ -18,7 +18,7 @@ from contextlib import closing, suppress
 from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import boto3
@@ -34,8 +34,6 @@ RETRY_SECONDS = 120
 AVOID_SECONDS = 15
 CACHE_SECONDS = 600
 
-Client = TypeVar("Client")
-Result = TypeVar("Result")
 Env = dict[str, str]
 log = logging.getLogger("shop")
 
@@ -75,7 +73,7 @@ def at_all_members(env: Env, url: str) -> list[str]:
     return [f"{first.scheme}://{login}{it.netloc.rpartition(':')[0]}:{(it.port or 0) + offset}" for it in members]
 
 
-class Failover(Generic[Client]):
+class Failover[Client]:
     """Uses its clients in turn, and avoids those that have just failed."""
 
     def __init__(self, name: str, clients: list[Client], retry_seconds: float = RETRY_SECONDS) -> None:
@@ -84,7 +82,7 @@ class Failover(Generic[Client]):
         self.retry_seconds = retry_seconds
         self.due = [0.0] * len(clients)
 
-    def call(self, request: Callable[[Client], Result]) -> Result:
+    def call[Result](self, request: Callable[[Client], Result]) -> Result:
         """Repeats a request until it succeeds. It must be idempotent: an attempt that fails may take effect."""
         deadline = time.monotonic() + self.retry_seconds
         while True:

@@ -10,7 +10,6 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 QUORATE = ROOT / "target/release/quorate"
@@ -24,7 +23,6 @@ UNTRIED_PORTS = iter(range(10_000, 32_000))
 
 Server = subprocess.Popen[bytes]
 Command = list[str]
-T = TypeVar("T")
 
 
 class Failure(Exception):
@@ -103,7 +101,7 @@ def member_flags(
     ]
 
 
-def until(
+def until[T](
     attempt: Callable[[], T],
     what: str,
     seconds: float,

@@ -276,7 +276,8 @@ DEBIAN = {
     "ccache": ["gcc", "ccache"],
     "sccache": ["gcc"],
 }
-PYPI = {"uv": "0.13.8", "huggingface_hub": "2.8.0"}
+PYPI = {"uv": "0.14.1", "huggingface_hub": "2.10.0"}
+# Bazel 9 has no WORKSPACE, without which the build would download modules.
 CONDA = {"crane": "0.21", "sccache": "0.11", "bazel": "7.7", "gradle": "9.3"}
 
 
