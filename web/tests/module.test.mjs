@@ -114,7 +114,7 @@ test("the page and its module are a small download", () => {
   const folder = fileURLToPath(new URL("..", import.meta.url));
   const files = ["lab", "style"].flatMap((part) => readdirSync(join(folder, part), { recursive: true, withFileTypes: true })).filter((entry) => entry.isFile());
   // The scenes are another page, with a module of their own.
-  const paths = files.map((file) => join(file.path, file.name)).filter((path) => !path.startsWith(join(folder, "lab", "scenes")));
+  const paths = files.map((file) => join(file.parentPath, file.name)).filter((path) => !path.startsWith(join(folder, "lab", "scenes")));
   const bytes = paths.map((path) => brotliCompressSync(readFileSync(path)).length).reduce((sum, size) => sum + size, 0);
   assert.ok(bytes > 300_000 && bytes <= 700_000, `${bytes} bytes with Brotli`);
 });

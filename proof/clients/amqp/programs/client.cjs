@@ -20,7 +20,7 @@ async function consume(channel, queue, options) {
   const emitter = new EventEmitter();
   const deliveries = on(emitter, "delivery");
   await channel.consume(queue, (message) => emitter.emit("delivery", message), options);
-  return async () => (await deliveries.next()).value[0];
+  return async () => (await deliveries.next()).value?.[0];
 }
 
 /** @param {Channel} channel */
