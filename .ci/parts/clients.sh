@@ -170,7 +170,7 @@ all_of_kafka() {
 }
 
 # Debian's Go is too old for the clients.
-go list -C proof/clients/kafka/programs -m >/dev/null || fail 'the clients need Go 1.26 or newer on PATH'
+go list -C proof/clients/kafka/programs -m >/dev/null || fail 'the clients need Go 1.27 or newer on PATH'
 step .ci/debian curl
 step build_programs
 # This waits for up to 20 minutes, until the members have swept by themselves.

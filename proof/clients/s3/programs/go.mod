@@ -1,7 +1,8 @@
 module clients
 
-go 1.26.0
+go 1.27.0
 
+// The latest SDK of AWS needs its internal/v4a v1.5.25, which the module proxy of the checks refuses.
 require (
 	github.com/aws/aws-sdk-go-v2 v1.48.1
 	github.com/aws/aws-sdk-go-v2/feature/s3/transfermanager v0.5.11
