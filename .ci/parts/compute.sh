@@ -13,11 +13,11 @@ count_words() {
 }
 
 step .ci/debian bzip2 openssl procps xz-utils zstd
-step from_pypi clients/tables adbc-driver-flightsql==1.13.0 deltalake==1.7.0 duckdb==1.5.5 pandas polars==2.2.0 \
+step from_pypi clients/tables adbc-driver-flightsql==1.13.0 deltalake==1.8.0 duckdb==2.0.1 pandas polars==2.2.0 \
     pyarrow==27.0.0 pytz
 step install_shop
-step install_once clients/flight mvn --quiet --batch-mode org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy \
-    -Dartifact=org.apache.arrow:flight-sql-jdbc-driver:18.3.0 -DoutputDirectory=target/clients/flight
+step install_once clients/flight mvn --quiet --batch-mode org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy \
+    -Dartifact=org.apache.arrow:flight-sql-jdbc-driver:19.0.0 -DoutputDirectory=target/clients/flight
 export PYTHONPATH=$PWD/target/clients/tables:$PWD/target/clients/shop
 # The store coordinates the tests' clusters.
 step cargo build --locked

@@ -28,7 +28,7 @@ for kit in "$@"; do
         ;;
     *)
         mvn --quiet --batch-mode --file "$list" --activate-profiles "$kit" -DoutputDirectory="$folder" \
-            org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+            org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
         ;;
     esac
     cp "$list" "$folder/.installed"

@@ -14,6 +14,6 @@ for profile in "$@"; do
     ! cmp --silent "$project" "$folder/pom.xml" || continue
     rm -rf "$folder"
     mvn --quiet --batch-mode --file "$project" --activate-profiles "$profile" -DoutputDirectory="$folder" \
-        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
     cp "$project" "$folder"
 done

@@ -38,7 +38,7 @@ DEBIAN = {
     "exporter": ["prometheus-redis-exporter"],
 }
 GO = {"go-redis": "client.go", "go": "."}
-NPM = ["redis@6.4.0", "bullmq@6.7.6", "ioredis@6.1.0"]
+NPM = ["redis@6.4.0", "bullmq@6.9.14", "ioredis@6.2.0"]
 PYPI = {
     "rq": ["rq"],
     "python": [*KITS["python"], "pymemcache", "valkey-glide-sync"],
@@ -75,7 +75,7 @@ def install(kit: str) -> None:
     elif kit in GO:
         run(["go", "build", "-C", str(SOURCES), "-buildvcs=false", "-o", f"{folder}/client", GO[kit]])
     elif kit == "java":
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
         run(["mvn", "--quiet", "--batch-mode", f"--file={SOURCES}/pom.xml", goal, f"-DoutputDirectory={folder}"])
         run(["javac", "-proc:none", "-cp", f"{folder}/*", "-d", str(folder), *map(str, SOURCES.glob("*.java"))])
     if kit == "fakeredis":

@@ -46,7 +46,7 @@ def install(name: str) -> None:
     folder = INSTALLED / name
     shutil.rmtree(folder, ignore_errors=True)
     if name in JAVA_CLASSES:
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
         project = [f"--file={SOURCES}/pom.xml", f"--activate-profiles={name}"]
         run(["mvn", "--quiet", "--batch-mode", *project, goal, f"-DoutputDirectory={folder}"])
         sources = [f"{SOURCES}/{it}.java" for it in (JAVA_CLASSES[name], "Check")]

@@ -280,7 +280,7 @@ class Serve(Case):
         _, url = self.visits(*self.secure())
         url = url.replace("grpc+tls", "jdbc:arrow-flight-sql") + f"/?tlsRootCerts={self.folder}/cert"
         program = pathlib.Path(__file__).with_name("Jdbc.java")
-        java = ["java", "--add-opens=java.base/java.nio=ALL-UNNAMED", "-cp", f"{JDBC}/*"]
+        java = ["java", "--add-opens=java.base/java.nio=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow", "-cp", f"{JDBC}/*"]
         self.assertEqual(run([*java, str(program), url, "ada", PASSWORD]).splitlines(), [
             "tables: visits", "columns: Page seconds day", "keys:", "statement: x y z", "prepared: 2026-01-02", "refused",
         ])

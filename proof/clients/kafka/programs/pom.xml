@@ -41,7 +41,7 @@
         <dependency>
           <groupId>io.debezium</groupId>
           <artifactId>debezium-connector-postgres</artifactId>
-          <version>3.7.1.Final</version>
+          <version>3.8.0.Final</version>
         </dependency>
       </dependencies>
     </profile>
@@ -51,22 +51,23 @@
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-mirror</artifactId>
-          <version>4.3.1</version>
+          <version>4.4.0</version>
         </dependency>
       </dependencies>
     </profile>
     <profile>
       <id>flink</id>
+      <!-- The latest connector for Kafka is built for Flink 2.2. -->
       <dependencies>
         <dependency>
           <groupId>org.apache.flink</groupId>
           <artifactId>flink-clients</artifactId>
-          <version>2.2.0</version>
+          <version>2.2.1</version>
         </dependency>
         <dependency>
           <groupId>org.apache.flink</groupId>
           <artifactId>flink-connector-base</artifactId>
-          <version>2.2.0</version>
+          <version>2.2.1</version>
         </dependency>
         <dependency>
           <groupId>org.apache.flink</groupId>

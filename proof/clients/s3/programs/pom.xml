@@ -11,7 +11,7 @@
         <dependency>
           <groupId>software.amazon.awssdk</groupId>
           <artifactId>s3</artifactId>
-          <version>2.59.7</version>
+          <version>2.61.10</version>
         </dependency>
       </dependencies>
     </profile>
@@ -22,7 +22,7 @@
         <dependency>
           <groupId>com.fasterxml.jackson.core</groupId>
           <artifactId>jackson-core</artifactId>
-          <version>2.18.6</version>
+          <version>2.23.1</version>
         </dependency>
         <dependency>
           <groupId>org.apache.hadoop</groupId>
