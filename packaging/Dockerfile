@@ -4,7 +4,7 @@
 #   docker run --publish 2379:2379 --publish 9000:9000 --volume quorate:/data quorate serve \
 #       --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379 \
 #       --listen-s3-urls http://0.0.0.0:9000
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --locked --package quorate --profile dist && mkdir /data

@@ -14,7 +14,7 @@ jobs:
   package:
     runs-on: ubuntu-latest
     # The program needs the C library that it was built with, or a later one.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     permissions:
       contents: read
     steps:
