@@ -92,6 +92,8 @@ pub fn build() -> Result<(), String> {
 /// Compiles one module. Cargo does link-time optimisation only if the crate is not also built as an rlib.
 fn compile(package: &str) -> Result<(), String> {
     let mut arguments = vec!["rustc", "--locked", "--package", package, "--lib", "--crate-type", "cdylib"];
+    // The modules also compile with a compiler that is older than the one that the product needs.
+    arguments.push("--ignore-rust-version");
     arguments.extend(["--profile", "web", "--target", TARGET, "--target-dir", "target", "--", NO_INLINING]);
     let status = cargo::command(&arguments).env("RUSTC", compiler()).status();
     match status.map_err(|error| format!("cannot run cargo: {error}"))?.success() {

@@ -29,8 +29,8 @@ use bytes::Bytes;
 use quorate_kv::{LeaseId, Meta, Record, Revision};
 use redb::backends::FileBackend;
 use redb::{
-    BackendError, Builder, CompactionError, Database, ReadOnlyTable, ReadableDatabase, ReadableTable,
-    StorageBackend, TableDefinition, WriteTransaction,
+    BackendError, Builder, CompactionError, CompactionMode, Database, ReadOnlyTable, ReadableDatabase,
+    ReadableTable, StorageBackend, TableDefinition, WriteTransaction,
 };
 
 use crate::error::StorageError;
@@ -162,7 +162,7 @@ impl Db {
     }
 
     pub(crate) fn compact(&mut self) -> Result<(), StorageError> {
-        match self.engine.compact() {
+        match self.engine.compact(CompactionMode::Balanced) {
             Ok(_) | Err(CompactionError::TransactionInProgress) => Ok(()),
             Err(error) => Err(self.failed("shrink", error)),
         }
@@ -259,8 +259,7 @@ pub(crate) fn locked(
     action: &'static str,
     file: io::Result<File>,
 ) -> Result<Arc<Disk>, StorageError> {
-    let file = file.map_err(|error| StorageError::io(action, path, error))?;
-    let file = FileBackend::new(file).map_err(|error| StorageError::engine(action, path, error))?;
+    let file = FileBackend::new(file.map_err(|error| StorageError::io(action, path, error))?);
     match file.try_lock_range(Bound::Unbounded, Bound::Unbounded) {
         Ok(false) => Err(StorageError::InUse { path: path.to_owned() }),
         Err(BackendError::Io(error)) => Err(StorageError::io("lock", path, error)),

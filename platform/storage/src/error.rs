@@ -84,7 +84,7 @@ impl StorageError {
                 StorageError::damaged(path, error)
             }
             redb::Error::Io(error) => StorageError::io(action, path, error),
-            error @ redb::Error::PreviousIo => {
+            error @ (redb::Error::PreviousIo | redb::Error::Backend(_) | redb::Error::Unsupported) => {
                 StorageError::io(action, path, io::Error::other(error.to_string()))
             }
             redb::Error::DatabaseAlreadyOpen => StorageError::InUse { path: path.to_owned() },

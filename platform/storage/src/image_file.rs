@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kv::{LeaseId, Meta, Revision, StoredPage};
-use redb::{Durability, Range};
+use redb::{Durability, OwnedRange};
 
 use crate::database::{self, Db, Options};
 use crate::error::StorageError;
@@ -28,7 +28,7 @@ const MAX_SKIPPED_BYTES: u64 = 16 << 20;
 /// The next part of the image to send.
 enum Stage {
     Begin,
-    Records(Box<Range<'static, u128, &'static [u8]>>),
+    Records(Box<OwnedRange<u128, &'static [u8]>>),
     /// The id of the next page.
     Pages(u64),
     Leases(std::vec::IntoIter<(LeaseId, i64)>),
@@ -103,7 +103,7 @@ impl ImageReader {
         loop {
             match &mut self.stage {
                 Stage::Begin => {
-                    let range = self.reading.records.range::<u128>(..);
+                    let range = self.reading.records.range_owned(..);
                     let range = range.map_err(|error| self.db.failed("read", error))?;
                     self.stage = Stage::Records(Box::new(range));
                     return Ok(Some(self.encoder.begin(&self.meta, self.base)));
@@ -175,7 +175,7 @@ impl ImageReader {
 /// Adds records until a block of the image is full, or there are no more.
 fn next_records(
     db: &Db,
-    range: &mut Range<'static, u128, &'static [u8]>,
+    range: &mut OwnedRange<u128, &'static [u8]>,
     base: Option<i64>,
     encoder: &mut Encoder,
     seen: &mut Tally,

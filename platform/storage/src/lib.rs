@@ -45,6 +45,7 @@
 //! after a crash it may have flipped unnoticed.
 #![forbid(unsafe_code)]
 
+mod backend;
 mod checkpoint;
 mod database;
 mod error;
@@ -62,6 +63,7 @@ mod store;
 mod tally;
 mod verification;
 
+pub use backend::StorageBackend;
 pub use checkpoint::{Checkpoint, Committed, Retired};
 pub use database::{Options, is_panic_expected};
 pub use error::StorageError;
@@ -72,6 +74,3 @@ pub use increment::LockState;
 pub use quorate_page_cache::PageCache;
 pub use store::{Store, View};
 pub use verification::{Verifier, before_unwinding, require_verification};
-
-/// The backend trait of redb, the storage engine. A simulated or faulty disk implements it.
-pub use redb::StorageBackend;

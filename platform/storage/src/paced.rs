@@ -17,7 +17,9 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use redb::StorageBackend;
+use redb::BackendError;
+
+use crate::backend::StorageBackend;
 
 const PAGE_BYTES: usize = 4096;
 
@@ -157,12 +159,12 @@ impl PacedFile {
     }
 }
 
-impl StorageBackend for PacedFile {
-    fn len(&self) -> io::Result<u64> {
-        self.disk().len()
+impl redb::StorageBackend for PacedFile {
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.disk().len()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         check_alignment(offset)?;
         // Look in the queue before reading the disk. A page leaves the queue only after it has been written,
         // so in this order a concurrent flush cannot make the read miss a page.
@@ -180,18 +182,18 @@ impl StorageBackend for PacedFile {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         match self.0.access {
-            Access::Write => self.flush_and(|_| self.disk().set_len(len)),
-            Access::DryRun => Err(io::ErrorKind::Unsupported.into()),
+            Access::Write => Ok(self.flush_and(|_| self.disk().set_len(len))?),
+            Access::DryRun => Err(BackendError::Io(io::ErrorKind::Unsupported.into())),
         }
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.flush_and(|portion| self.sync(portion))
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.flush_and(|portion| self.sync(portion))?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.check_fence()?;
         check_alignment(offset)?;
         for (offset, page) in (offset..).step_by(PAGE_BYTES).zip(data.chunks(PAGE_BYTES)) {

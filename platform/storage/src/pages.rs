@@ -13,7 +13,7 @@ use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes};
 use quorate_kv::{PageVersion, StoredPage};
-use redb::{ReadOnlyTable, ReadTransaction, Table, TableDefinition, WriteTransaction};
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDefinition, WriteTransaction};
 
 use crate::error::StorageError;
 use crate::layout;

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use quorate_kv::{LeaseId, Meta, PageStore, Record, Revision, Size, Storage, VisitHead};
 use quorate_page_cache::{Owner, PageCache};
-use redb::StorageBackend;
 
+use crate::backend::StorageBackend;
 use crate::checkpoint::{Checkpoint, Committed, Retired};
 use crate::database::{self, Db, Options, Reading};
 use crate::error::StorageError;

@@ -146,7 +146,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         self.check_header(&header)?;
         // If this frame is a seal, a later frame may have been meant to replace it, in a write that the disk
         // lost. The seal gives neither that frame's length nor its checksum, so `next` is unknown.
-        let next = Some((self.tip.offset + header.span(), seen.sum)).filter(|_| header.kind != Kind::Seal);
+        let next = (header.kind != Kind::Seal).then(|| (self.tip.offset + header.span(), seen.sum));
         match seen.summary {
             Some(summary) => self.apply_summary(summary)?,
             // No frame before this one is lost, so its damaged summary of the groups' logs is not needed.

@@ -65,7 +65,7 @@ pub fn ideal(nodes: &[Node], limit: usize) -> bool {
     members.iter().enumerate().all(|(at, node)| {
         let after = |by: usize| members[(at + by) % count].id;
         let list: Vec<u64> = (1..count).map(after).take(limit).collect();
-        node.successors == list && node.predecessor == Some(after(count - 1)).filter(|_| count > 1)
+        node.successors == list && node.predecessor == (count > 1).then(|| after(count - 1))
     })
 }
 

@@ -98,7 +98,7 @@ impl Erasure {
     /// Inverts some rows of a fragment's pixels, and leaves its trailer as it is.
     fn corrupt(&mut self, position: u8) -> Option<()> {
         let mut bytes = self.disks.get(&position).filter(|_| self.can_corrupt())?.to_vec();
-        for column in bytes.chunks_exact_mut(HEIGHT) {
+        for column in bytes.as_chunks_mut::<HEIGHT>().0 {
             column[13..18].iter_mut().for_each(|byte| *byte = !*byte);
         }
         self.disks.insert(position, bytes.into());

@@ -81,7 +81,7 @@ impl Fingers {
         self.runs.clear();
         for (other, known) in (0..FINGERS).zip(all) {
             let found = other == number || (peer_is_other && reaches(other));
-            self.push(other, if found { Some(peer).filter(|_| peer_is_other) } else { known });
+            self.push(other, if found { peer_is_other.then_some(peer) } else { known });
         }
     }
 

@@ -18,15 +18,15 @@ const P5: u64 = 0x27d4_eb2f_1656_67c5;
 
 /// Returns the XXH64 hash of these bytes.
 pub fn xxh64(input: &[u8], seed: u64) -> u64 {
-    let mut stripes = input.chunks_exact(32);
+    let (stripes, rest) = input.as_chunks::<32>();
     let mut hash = if input.len() < 32 {
         seed.wrapping_add(P5)
     } else {
         let mut lanes =
             [seed.wrapping_add(P1).wrapping_add(P2), seed.wrapping_add(P2), seed, seed.wrapping_sub(P1)];
-        for stripe in stripes.by_ref() {
-            for (lane, word) in lanes.iter_mut().zip(stripe.chunks_exact(8)) {
-                *lane = round(*lane, word64(word));
+        for stripe in stripes {
+            for (lane, word) in lanes.iter_mut().zip(stripe.as_chunks().0) {
+                *lane = round(*lane, u64::from_le_bytes(*word));
             }
         }
         let turns = lanes.iter().zip([1, 7, 12, 18]);
@@ -34,11 +34,10 @@ pub fn xxh64(input: &[u8], seed: u64) -> u64 {
         lanes.iter().fold(sum, |hash, lane| (hash ^ round(0, *lane)).wrapping_mul(P1).wrapping_add(P4))
     };
     hash = hash.wrapping_add(input.len() as u64);
-    let mut words = stripes.remainder().chunks_exact(8);
-    for word in words.by_ref() {
-        hash = (hash ^ round(0, word64(word))).rotate_left(27).wrapping_mul(P1).wrapping_add(P4);
+    let (words, mut rest) = rest.as_chunks();
+    for word in words {
+        hash = (hash ^ round(0, u64::from_le_bytes(*word))).rotate_left(27).wrapping_mul(P1).wrapping_add(P4);
     }
-    let mut rest = words.remainder();
     if let Some((word, after)) = rest.split_first_chunk::<4>() {
         let word = u64::from(u32::from_le_bytes(*word));
         hash = (hash ^ word.wrapping_mul(P1)).rotate_left(23).wrapping_mul(P2).wrapping_add(P3);
@@ -58,10 +57,6 @@ fn avalanche(mut hash: u64) -> u64 {
     hash = (hash ^ (hash >> 33)).wrapping_mul(P2);
     hash = (hash ^ (hash >> 29)).wrapping_mul(P3);
     hash ^ (hash >> 32)
-}
-
-fn word64(bytes: &[u8]) -> u64 {
-    bytes.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))
 }
 
 /// Scrambles the bits of `z`. The function is a bijection, so different inputs never collide.

@@ -47,11 +47,7 @@ impl Drop for IdleConnections {
 async fn drip(mut sockets: Vec<Box<dyn Stream>>) {
     let Some(pause) = BYTE_INTERVAL.checked_div(sockets.len() as u32) else { return };
     let mut pace = tokio::time::interval(pause.max(Duration::from_micros(1)));
-    for at in 0.. {
-        let byte = match SILENT_PREFACE.get(at) {
-            Some(byte) => *byte,
-            None => PING_FRAME[(at - SILENT_PREFACE.len()) % PING_FRAME.len()],
-        };
+    for &byte in SILENT_PREFACE.iter().chain(PING_FRAME.iter().cycle()) {
         for socket in &mut sockets {
             pace.tick().await;
             // A server may close a connection that is this slow; that is not an error.

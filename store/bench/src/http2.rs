@@ -368,7 +368,7 @@ impl Http2 {
     }
 
     fn settings(&mut self, payload: &[u8]) -> Result<(), Fault> {
-        for entry in payload.chunks_exact(6) {
+        for entry in payload.as_chunks::<6>().0 {
             let value = number(&entry[2..])?;
             match u16::from_be_bytes([entry[0], entry[1]]) {
                 1 => self.indexed = value as usize >= self.headers.table_bytes,

@@ -184,7 +184,8 @@ async fn restore(
     let (Item { id, name, .. }, parts) =
         match find(&cluster, registry, (&request.kind, &request.name, request.id)).await? {
             Entry::Resource((resources, item)) => {
-                let replaced = Some(trash::deletion(&cluster).await?).filter(|_| request.replace);
+                let deletion = trash::deletion(&cluster).await?;
+                let replaced = request.replace.then_some(deletion);
                 return resources.restore(&cluster, &item, port, replaced).await;
             }
             Entry::Application(..) if request.replace || port != 0 => {

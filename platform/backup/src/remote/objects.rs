@@ -40,7 +40,7 @@ pub fn texts(xml: &[u8], wanted: &str) -> io::Result<Vec<String>> {
         let before = reader.buffer_position() as usize;
         match reader.read_event().map_err(|_| lacks("XML"))? {
             Event::Start(tag) => {
-                path.extend(["/", &String::from_utf8_lossy(tag.local_name().as_ref())]);
+                path.extend(["/", tag.local_name().as_ref()]);
                 start = reader.buffer_position() as usize;
             }
             Event::End(_) => {

@@ -175,7 +175,7 @@ impl<H: KindHost> Running<H> {
         let is_slow = entries > MAX_APPLIED_INLINE
             || may_write && H::HAS_SLOW_ENTRIES
             || may_write && self.host.replica().is_index_paged.load(Ordering::Relaxed)
-            || state.is_locked_exclusive()
+            || state.try_read().is_none()
             || may_write && state.is_locked() && state.try_write_for(MAX_INLINE_WAIT).is_none();
         self.has_deferred.store(is_slow, Ordering::Relaxed);
         if is_slow { self.applier.defer(input) } else { self.applier.submit(input) }
@@ -213,6 +213,8 @@ impl<H: KindHost> AnyMachine for Running<H> {
             _ = self.host.replica().contain(|| state.save());
         }
         uncontained(|| write(state.store_mut()));
+        // A compaction takes the lock again at once, and would starve those that wait.
+        RwLockWriteGuard::unlock_fair(state);
     }
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {

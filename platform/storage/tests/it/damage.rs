@@ -229,7 +229,7 @@ fn missing_records_are_detected() {
     let unverified = Options { verify: false, ..options() };
     for (what, lease) in [("a record", false), ("a lease", true)] {
         let disk = Disk::with_bytes(good.clone());
-        let engine = redb::Builder::new().create_with_backend(disk.clone()).unwrap();
+        let engine = disk.open_with_redb();
         let txn = engine.begin_write().unwrap();
         match lease {
             true => {

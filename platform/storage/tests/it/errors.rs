@@ -34,7 +34,7 @@ fn sealed(key: u128, body: &[u8]) -> Vec<u8> {
 /// Fills a store, applies `change` directly to its redb file, and opens it again.
 fn open_changed(change: impl FnOnce(&WriteTransaction), options: &Options) -> Result<Store, StorageError> {
     let disk = filled();
-    let engine = redb::Builder::new().create_with_backend(disk.clone()).unwrap();
+    let engine = disk.open_with_redb();
     let txn = engine.begin_write().unwrap();
     change(&txn);
     txn.commit().unwrap();

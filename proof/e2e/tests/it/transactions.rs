@@ -123,9 +123,9 @@ impl Bank {
 
     /// Waits until every keyspace can be read through every member, after the last restart.
     async fn await_recovery(&self) {
-        for member in 0..self.members.len() {
+        for (member, client) in self.members.iter().enumerate() {
             for keyspace in 0..KEYSPACES {
-                let raw = self.members[member].with_keyspace(&name(keyspace)).with_timeout(CALL_TIMEOUT);
+                let raw = client.with_keyspace(&name(keyspace)).with_timeout(CALL_TIMEOUT);
                 // Read a key that no transaction locks. A read of the account would block until all in-doubt
                 // transactions are resolved.
                 let read = || raw.call(raw::range("unlocked", ""));

@@ -189,6 +189,8 @@ const fn name_all_fields(swarm: &Swarm) {
     let Timing {
         network_us: (_, _), tail_percent: _, tail_us: _, fifo: _, disk_us: (_, _), apply_us: _, chunk_us: _,
     } = timing;
+    // The other fields are the classes of faults, whose knobs are generated.
+    #[expect(clippy::unneeded_wildcard_pattern)]
     let Faults { every_us: _, strike_within_us: _, down_us: _, .. } = faults;
     let Load {
         clients: _, keys: _, think_us: _, patience_us: _, read_percent: _, watchers: _, compact: _, leases: _,

@@ -151,7 +151,7 @@ impl Application {
         let timeout_ms = one_of(&mut client.sim.world().random, &[500, 2_000, 5_000]);
         let attempt = || {
             let id = self.id.clone();
-            let current = Some(self.producer).filter(|_| has_producer && client.below(2) == 0);
+            let current = (has_producer && client.below(2) == 0).then_some(self.producer);
             client.request(
                 move |streams| async move { streams.init_transactions(&id, timeout_ms, current).await },
             )

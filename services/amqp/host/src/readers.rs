@@ -23,7 +23,8 @@ impl Default for Readers {
 impl Readers {
     /// A task of a client awaits this before it [reads](read), and keeps the result meanwhile.
     pub async fn admit<T>(&self, state: &RwLock<T>) -> Option<SemaphorePermit<'_>> {
-        if state.is_locked_exclusive() { self.0.acquire().await.ok() } else { None }
+        // A writer that only waits blocks new readers, too.
+        if state.try_read().is_none() { self.0.acquire().await.ok() } else { None }
     }
 }
 

@@ -71,7 +71,8 @@ impl VirtualHostReplica {
 
     /// Locks the state, unless its machine has failed.
     pub fn read(&self) -> Option<RwLockReadGuard<'_, VirtualHost<Store>>> {
-        Some(readers::read(&self.state)).filter(|_| !self.replica.has_failed())
+        let state = readers::read(&self.state);
+        (!self.replica.has_failed()).then_some(state)
     }
 
     /// See [`Readers::admit`].

@@ -149,7 +149,7 @@ fn log(state: &mut LuaState) -> LuaResult<u32> {
     }
     let parts = (2..=count).filter_map(|at| state.check_string(at).ok());
     let message: Vec<u8> =
-        parts.flat_map(|part| [b' '].into_iter().chain(part)).skip(1).take(MAX_LOG_BYTES).collect();
+        parts.flat_map(|part| std::iter::once(b' ').chain(part)).skip(1).take(MAX_LOG_BYTES).collect();
     running::with(|running| running.caller.log(&message));
     budget::check().map(|()| 0)
 }

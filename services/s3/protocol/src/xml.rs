@@ -105,9 +105,9 @@ impl<'a> Rewriter<'a> {
                 Event::Start(start) | Event::Empty(start) => Item::Start(start),
                 Event::End(_) => Item::End,
                 Event::Eof => Item::EndOfDocument,
-                Event::Text(text) => Item::Text(text.decode().map_err(ill_formed)?),
-                Event::CData(text) => Item::Text(text.decode().map_err(ill_formed)?),
-                Event::GeneralRef(name) => Item::Text(resolve(&name.decode().map_err(ill_formed)?)?),
+                Event::Text(text) => Item::Text(text.into_inner()),
+                Event::CData(text) => Item::Text(text.into_inner()),
+                Event::GeneralRef(name) => Item::Text(resolve(&name)?),
                 Event::Comment(_) => continue,
                 Event::Decl(declaration) if self.output.is_empty() => {
                     self.check_encoding(&declaration)?;
@@ -120,7 +120,7 @@ impl<'a> Rewriter<'a> {
     }
 
     fn check_encoding(&self, declaration: &BytesDecl) -> Result<(), String> {
-        let is_utf8 = |name: &[u8]| name.eq_ignore_ascii_case(b"UTF-8") || name.eq_ignore_ascii_case(b"UTF8");
+        let is_utf8 = |name: &str| name.eq_ignore_ascii_case("UTF-8") || name.eq_ignore_ascii_case("UTF8");
         match declaration.encoding().transpose().map_err(ill_formed)? {
             Some(name) if !is_utf8(&name) && !self.is_ascii => {
                 Err(format!("the XML has the encoding {}: send UTF-8", quoted(&name)))
@@ -138,10 +138,7 @@ impl<'a> Rewriter<'a> {
                 Item::Start(start) => start,
                 Item::Text(text) if text.trim_matches(WHITE_SPACE).is_empty() => continue,
                 Item::Text(text) => {
-                    return Err(format!(
-                        "{parent} has elements, and not the text {}",
-                        quoted(text.as_bytes())
-                    ));
+                    return Err(format!("{parent} has elements, and not the text {}", quoted(&text)));
                 }
                 Item::EndOfDocument if !is_document => return Err(format!("{parent} has no end")),
                 Item::End | Item::EndOfDocument => return Ok(()),
@@ -177,7 +174,7 @@ impl<'a> Rewriter<'a> {
                 let text = self.text(name)?;
                 let token = text.trim_matches(WHITE_SPACE);
                 if matches!(element.content, Content::Integer) && token.parse::<i64>().is_err() {
-                    return Err(format!("{name} is a whole number, and not {}", quoted(token.as_bytes())));
+                    return Err(format!("{name} is a whole number, and not {}", quoted(token)));
                 }
                 self.write(token)?;
             }
@@ -219,12 +216,12 @@ fn attributes(element: &Element, start: &BytesStart) -> Result<String, String> {
     let mut kept = String::new();
     for (at, attribute) in start.attributes().enumerate() {
         let attribute = attribute.map_err(ill_formed)?;
-        let (name, value) = (attribute.key.into_inner(), String::from_utf8_lossy(&attribute.value));
+        let (name, value) = (attribute.key.into_inner(), attribute.value);
         match name {
             _ if at == MAX_ATTRIBUTES => return Err(format!("{} has too many attributes", element.name)),
-            _ if name == b"xmlns" || name.starts_with(b"xmlns:") => {}
-            b"xsi:schemaLocation" | b"xsi:noNamespaceSchemaLocation" => {}
-            b"xsi:type" if element.name == "Grantee" && value.chars().all(|it| it.is_ascii_alphabetic()) => {
+            _ if name == "xmlns" || name.starts_with("xmlns:") => {}
+            "xsi:schemaLocation" | "xsi:noNamespaceSchemaLocation" => {}
+            "xsi:type" if element.name == "Grantee" && value.chars().all(|it| it.is_ascii_alphabetic()) => {
                 kept = format!(" xsi:type=\"{value}\"");
             }
             _ => return Err(format!("{} has no attribute {}", element.name, quoted(name))),
@@ -242,7 +239,7 @@ fn resolve(name: &str) -> Result<Cow<'static, str>, String> {
         Some(Cow::Owned(char::from_u32(code)?.into()))
     };
     let resolved = resolve_xml_entity(name).map(Cow::Borrowed).or_else(character);
-    resolved.ok_or_else(|| format!("the XML refers to {}, which is not a character", quoted(name.as_bytes())))
+    resolved.ok_or_else(|| format!("the XML refers to {}, which is not a character", quoted(name)))
 }
 
 /// Describes a syntax error. The parser's message is truncated to 200 characters, because it may quote a name
@@ -252,6 +249,6 @@ fn ill_formed(error: impl std::fmt::Display) -> String {
 }
 
 /// Quotes the first 64 bytes of a client's text, for an error message.
-fn quoted(text: &[u8]) -> String {
-    format!("{:?}", String::from_utf8_lossy(&text[..text.len().min(64)]))
+fn quoted(text: &str) -> String {
+    format!("{:?}", &text[..text.floor_char_boundary(64)])
 }

@@ -88,7 +88,7 @@ impl Peers {
             }
         }
         drop(links);
-        for (_, (to, socket)) in self.sockets.lock().iter() {
+        for (to, socket) in self.sockets.lock().values() {
             if unwanted.contains(to) {
                 let _ = socket.shutdown(std::net::Shutdown::Both);
             }

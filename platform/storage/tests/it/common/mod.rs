@@ -183,6 +183,38 @@ impl Disk {
     }
 }
 
+impl Disk {
+    /// Opens the disk without the store, so that a test can change its tables.
+    pub fn open_with_redb(&self) -> redb::Database {
+        redb::Builder::new().create_with_backend(RedbDisk(self.clone())).unwrap()
+    }
+}
+
+#[derive(Debug)]
+struct RedbDisk(Disk);
+
+impl redb::StorageBackend for RedbDisk {
+    fn len(&self) -> Result<u64, redb::BackendError> {
+        Ok(self.0.len()?)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), redb::BackendError> {
+        Ok(self.0.read(offset, out)?)
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), redb::BackendError> {
+        Ok(self.0.set_len(len)?)
+    }
+
+    fn sync_data(&self) -> Result<(), redb::BackendError> {
+        Ok(self.0.sync_data()?)
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), redb::BackendError> {
+        Ok(self.0.write(offset, data)?)
+    }
+}
+
 impl StorageBackend for Disk {
     fn len(&self) -> Result<u64, Error> {
         Ok(self.inner().seen.len() as u64)

@@ -219,7 +219,7 @@ impl Connection {
         // An error in sending an acknowledgement is ignored: the next read detects the broken connection.
         match kind {
             SETTINGS if flags & ACK == 0 => {
-                for setting in payload.chunks_exact(6).filter(|setting| setting[..2] == [0, 4]) {
+                for setting in payload.as_chunks::<6>().0.iter().filter(|setting| setting[..2] == [0, 4]) {
                     let window =
                         i64::from(u32::from_be_bytes([setting[2], setting[3], setting[4], setting[5]]));
                     self.windows.values_mut().for_each(|one| *one += window - self.initial_window);

@@ -57,7 +57,7 @@ pub async fn serve(
     mut open: DrainGuard,
 ) {
     let (read, write) = tokio::io::split(socket);
-    let (received, buffer) = tokio::io::simplex(BUFFER_BYTES);
+    let (buffer, received) = tokio_util::io::simplex::new(BUFFER_BYTES);
     let socket = tokio::io::join(io::Cursor::new(begun).chain(received), write);
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT).max_header_size(MAX_HEAD_BYTES);

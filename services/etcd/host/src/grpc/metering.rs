@@ -117,8 +117,7 @@ impl KeyspaceReplica {
     async fn yield_to_writes(&self, is_large: bool) {
         let committed = self.replica.committed.load(Ordering::Relaxed);
         for _ in 0..MAX_YIELDS {
-            let is_writer_waiting =
-                self.state.is_locked_exclusive() && self.state.try_read_recursive().is_some();
+            let is_writer_waiting = self.state.try_read().is_none() && !self.state.is_locked_exclusive();
             let is_behind = is_large && self.replica.applied.load(Ordering::Relaxed) < committed;
             if !is_writer_waiting && !is_behind {
                 return;

@@ -37,7 +37,7 @@ impl WriteLimit {
         let now = now.as_nanos() as u64;
         let latest = now + BURST.as_nanos() as u64;
         let take = |next: u64| Some(next.max(now) + interval).filter(|next| *next <= latest);
-        self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+        self.next.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
     }
 }
 

@@ -260,7 +260,7 @@ impl Call<'_> {
             let mut answer = ResponseGroup::default();
             match self.coordinate(&name, GroupCall::Describe).await {
                 Ok(GroupAnswer::Described { state, group }) => {
-                    let stable = Some(&group.protocol).filter(|_| state == GroupState::Stable);
+                    let stable = (state == GroupState::Stable).then_some(&group.protocol);
                     let members = group.members.iter().map(|member| ResponseMember {
                         member_id: member.identity.id.clone(),
                         instance_id: member.identity.instance.clone(),

@@ -57,7 +57,8 @@ async fn append(cluster: &Cluster, (shard, partition): Place, entries: &[Entry],
 fn draw(cluster: &Cluster, keys: std::ops::Range<u8>) -> Entry {
     let random = &mut cluster.world().random;
     let key = random.between(keys.start.into(), u64::from(keys.end) - 1) as u8;
-    (key, Some(random.next_u64()).filter(|_| random.percent(70)))
+    let value = random.next_u64();
+    (key, random.percent(70).then_some(value))
 }
 
 async fn produce(cluster: Cluster, place: Place, model: Arc<Mutex<Model>>) {

@@ -309,8 +309,9 @@ impl Parser<'_> {
                 [] => break "unexpected end of string",
                 [b'"', ..] => return Ok((Token::Scalar(new_string(self.state, &text)?), at + 1)),
                 [b'\\', b'u', ..] => {
-                    let units = self.rest[at..]
-                        .chunks_exact(6)
+                    let (escapes, _) = self.rest[at..].as_chunks::<6>();
+                    let units = escapes
+                        .iter()
                         .map_while(|escape| Some(parse_digits(escape.strip_prefix(b"\\u")?, 16)? as u16));
                     let Some(Ok(letter)) = char::decode_utf16(units).next() else {
                         break "invalid unicode escape code";

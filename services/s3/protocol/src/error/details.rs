@@ -82,7 +82,6 @@ pub fn of_library(response: &Response<Body>) -> Option<S3Error> {
         ("invalid header: x-amz-content-sha256", _) => {
             S3Error::with_message(Code::InvalidArgument, message).with("ArgumentName", "x-amz-content-sha256")
         }
-        ("missing presigned url v4 fields", _) => signature::invalid_query(message),
         ("missing presigned url v2 fields", _) => S3Error::with_message(Code::AccessDenied, message),
         ("request date is later than server time too much", _) => {
             S3Error::with_message(Code::AccessDenied, "the URL is not valid yet")

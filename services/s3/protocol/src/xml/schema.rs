@@ -16,16 +16,16 @@ pub struct Element {
 }
 
 /// Pairs of a root element's correct name and another name that some SDKs use for it.
-const ALIASES: [(&str, &[u8]); 4] = [
-    ("CompleteMultipartUpload", b"CompletedMultipartUpload"),
-    ("LifecycleConfiguration", b"BucketLifecycleConfiguration"),
-    ("LegalHold", b"ObjectLockLegalHold"),
-    ("Retention", b"ObjectLockRetention"),
+const ALIASES: [(&str, &str); 4] = [
+    ("CompleteMultipartUpload", "CompletedMultipartUpload"),
+    ("LifecycleConfiguration", "BucketLifecycleConfiguration"),
+    ("LegalHold", "ObjectLockLegalHold"),
+    ("Retention", "ObjectLockRetention"),
 ];
 
 impl Element {
-    pub fn is_called(&self, name: &[u8]) -> bool {
-        self.name.as_bytes() == name || ALIASES.contains(&(self.name, name))
+    pub fn is_called(&self, name: &str) -> bool {
+        self.name == name || ALIASES.contains(&(self.name, name))
     }
 }
 

@@ -28,7 +28,12 @@ pub fn text(frame: &Frame) -> String {
 
 /// Returns a value of a map, or null.
 pub fn field<'a>(map: &'a Frame, name: &str) -> &'a Frame {
-    items(map).chunks_exact(2).find(|pair| text(&pair[0]) == name).map_or(&Frame::Null, |pair| &pair[1])
+    items(map)
+        .as_chunks()
+        .0
+        .iter()
+        .find(|[key, _]| text(key) == name)
+        .map_or(&Frame::Null, |[_, value]| value)
 }
 
 /// Returns the strings and doubles at any depth.
