@@ -115,7 +115,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         };
         dependencies(entry.manifest, |line, table, name, value| {
             let found = |what: String, remedy: &str| Finding::new(&manifest, line, what, remedy);
-            if table == "build-dependencies" {
+            // `syn` is listed only to set its features for procedural macros.
+            if table == "build-dependencies" && name != "syn" {
                 findings.push(found(
                     "a build script".into(),
                     "commit what it would make: see `cargo xtask codegen`",

@@ -443,10 +443,10 @@ mod long {
     #[test]
     fn first_programs() {
         let blocks = blocks("docs/etcd/README.md");
-        // The Rust program is an example of this package, and its binary is in the same build folder as the
-        // tests. `cargo test` builds the example, but `cargo test --test it` does not.
-        let tests = std::env::current_exe().expect("a path");
-        let example = tests.ancestors().nth(2).expect("a build folder").join("examples/first");
+        // The Rust program is an example of this package. `cargo test` builds it, but `cargo test --test it`
+        // does not.
+        let example =
+            std::path::Path::new(env!("CARGO_BIN_EXE_quorate-e2e")).with_file_name("examples").join("first");
         for [language, is_installed, run] in LANGUAGES {
             let program = blocks.iter().find(|block| block.language == *language).expect(language);
             if *language == "rust" {

@@ -108,8 +108,8 @@ impl Decoder {
         let decoder = flate2::bufread::GzDecoder::new(data);
         let deflated: &[u8] = decoder.get_ref();
         self.read(decoder)?;
-        // As a stream, the library takes a match before the start of the output for zeros. In one call it
-        // does not.
+        // As a stream, some releases of the library take a match before the start of the output for zeros.
+        // In one call, none does.
         let mut window = vec![0; self.out.len().min(GZIP_WINDOW_BYTES)];
         let result =
             flate2::Decompress::new(false).decompress(deflated, &mut window, flate2::FlushDecompress::Finish);

@@ -151,7 +151,8 @@ fn blocks_that_begin_or_end_wrongly_are_refused() {
     // A Huffman stream with only the first of its literal's two bits.
     let short = vec![0x28, 0xb5, 0x2f, 0xfd, 0, 0, 7 << 3 | 5, 0, 0, 0x12, 0xc0, 0, 129, 0x11, 0b10, 0];
     for (codec, data) in [(GZIP, early), (LZ4, late), (ZSTD, short)] {
-        assert_eq!(failure(codec, &data), "record", "codec {codec}");
+        // Only the library of gzip finds the fault by itself.
+        assert_eq!(failure(codec, &data) == "record", codec != GZIP, "codec {codec}");
         let refusal = records::admit(compressed(codec, &data), &settings(&[]), NOW_MS).unwrap_err();
         assert!(refusal.message.contains("cannot be decompressed"), "codec {codec}: {refusal:?}");
     }
