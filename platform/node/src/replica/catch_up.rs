@@ -39,11 +39,11 @@ impl Replica {
     /// rest.
     pub(super) fn catch_up_floor(&self) -> Option<Index> {
         let peers = &self.node.peers;
-        let saved = self.checkpointed.lock().applied;
+        let applied = self.applied.load(Ordering::Relaxed);
         let stage_of = |follower| {
             let matched = self.view.matched(follower);
             // Under Zab, a candidate sends snapshots before it knows the followers' progress.
-            let is_behind = matched.map_or(self.leadership.leader().is_none(), |it| it.0 < saved);
+            let is_behind = matched.map_or(self.leadership.leader().is_none(), |it| it.0 < applied);
             if peers.is_sending_image(self.id, follower) {
                 Stage::Receiving
             } else if is_behind && peers.detector().is_replicating(follower, self.id) {

@@ -206,7 +206,7 @@ impl<C: Core> Driver<C> {
 
     fn compact(&mut self, saved: Index) {
         self.extra_log.resize(0);
-        // Judged by older progress, no follower would ever have caught up with a checkpoint this recent.
+        // Judged by older progress, no follower would ever have caught up with a busy group.
         self.replica.view.set_progress(&self.orderer.core().status());
         let floor = self.replica.catch_up_floor();
         self.orderer.set_may_retain_extra(self.extra_log.account().room() > 0);
@@ -230,6 +230,7 @@ impl<C: Core> Driver<C> {
         if self.outputs.iter().any(sends_it) {
             self.replica.begin_catch_up(to, covered);
         } else {
+            self.replica.abandon_catch_up(to);
             self.replica.node.peers.drop_staged_image(self.replica.id, to);
         }
         self.carry_out();

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use quorate_group::{applied_id, membership};
 use quorate_kv::{Position, State};
-use quorate_protocol::{LogId, Membership, NodeId};
+use quorate_protocol::{Index, LogId, Membership, NodeId};
 use quorate_storage::{ImageReader, StorageError, Store};
 use quorate_wire::{PeerRequest, PeerResponse};
 
@@ -106,7 +106,8 @@ fn pin(
             _ => return Ok(None),
         }
     }
-    checkpoint(replica)?;
+    // A further checkpoint may truncate the log before the core learns of this snapshot.
+    replica.begin_catch_up(to, Index(checkpoint(replica)?));
     let image = machine.read(|store| image_for(store, follower))?;
     let id = applied_id(image.meta());
     let membership = membership(image.meta());

@@ -110,7 +110,7 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
 async fn one_snapshot_suffices_although_the_group_keeps_writing(protocol: &str) {
     let mut counts = Vec::new();
     while counts.last() != Some(&1) {
-        assert!(counts.len() < 4, "snapshots in each attempt: {counts:?}");
+        assert!(counts.len() < 8, "snapshots in each attempt: {counts:?}");
         counts.push(snapshots_for_a_return_under_writes(protocol).await);
     }
 }

@@ -129,5 +129,5 @@ fn a_connection_that_breaks_and_a_receiver_that_refuses_are_told() {
         io::copy(&mut socket, &mut io::sink())?;
         Ok(0)
     });
-    assert!(sent.expect_err("it said nothing at the end").to_string().contains("refused"));
+    assert!(sent.expect_err("it said nothing at the end").to_string().contains("not confirmed"));
 }
