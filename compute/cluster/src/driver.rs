@@ -234,9 +234,10 @@ impl Driver {
             let _ = self.store.clone().put(key.clone(), value, Some(options)).await;
             sleep(Duration::from_millis(500)).await;
             if progress.changed().await.is_err() {
-                return std::future::pending().await;
+                break;
             }
         }
+        std::future::pending().await
     }
 }
 

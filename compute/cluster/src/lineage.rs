@@ -1,11 +1,9 @@
 //! The scheduling policy: decides which task runs where, and what is computed again when an executor dies.
 //!
 //! A shuffle's data is stored on the executors that wrote it. When one of them dies, Ballista restarts each
-//! stage whose output was on it. But the next stage, which reads this output, still lists the files on the
-//! surviving executors. It would read their data twice: once from the restarted stage's first attempt, and
-//! once from its second. To prevent that, this module marks each task of the restarted stage as finished if
-//! the task's output has survived. Only the lost partitions are computed again, as with the lineage of
-//! resilient distributed datasets (Zaharia et al., 2012, section 5.1).
+//! stage whose output was on it. This module marks each task of the restarted stage as finished if the task's
+//! output has survived, so that no data is computed or read twice. Only the lost partitions are computed
+//! again, as with the lineage of resilient distributed datasets (Zaharia et al., 2012, section 5.1).
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -67,7 +65,7 @@ impl Lineage {
                 !lost.contains(executor) && self.cluster.get_executor_heartbeat(executor).is_some()
             };
             let outputs =
-                latest.into_values().map(|output| (output.map_partition_id, output.executor_meta.id));
+                latest.into_values().map(|output| (output.map_partition_id, output.executor_meta.id.clone()));
             return outputs.filter(|(_, executor)| lives(executor)).collect();
         }
         let inputs = readers.iter().filter_map(|reader| match &graph.stages()[reader] {

@@ -82,8 +82,10 @@ pub fn ballista(config: SessionConfig) -> SessionConfig {
         .upgrade_for_ballista()
         // With the adaptive planner, a job hangs when an executor dies.
         .set_bool("ballista.planner.adaptive.enabled", false)
-        // A dynamic filter that a join computes would not reach the scans in other processes.
-        .set_bool("datafusion.optimizer.enable_dynamic_filter_pushdown", false)
+        // Only the adaptive planner uses these counts.
+        .set_bool("ballista.shuffle.collect_distinct_counts", false)
+        // This cache is outside the memory limit.
+        .set_bool("ballista.shuffle.cache_broadcast_reads", false)
         // The driver has chosen which joins broadcast a side. Ballista would refuse `NOT IN` above this size.
         .set_usize("ballista.optimizer.broadcast_join_threshold_bytes", usize::MAX)
         .set_usize("ballista.client.grpc_max_message_size", MESSAGE_BYTES)

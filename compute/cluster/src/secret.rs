@@ -125,6 +125,8 @@ impl Secret {
     pub fn server(&self) -> Result<Server, Error> {
         let server = create_grpc_server(&GrpcServerConfig::default());
         let Some(keys) = &self.0 else { return Ok(server) };
+        // The libraries bring two providers, so rustls cannot choose. This fails if one is installed already.
+        _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let tls =
             ServerTlsConfig::new().identity(keys.identity.clone()).client_ca_root(keys.authority.clone());
         server

@@ -45,6 +45,7 @@ pub struct Access {
     /// The client certificate to present to the store
     #[arg(long, global = true, env = "ETCDCTL_CERT", value_name = "FILE", requires = "key")]
     pub cert: Option<PathBuf>,
+    /// The private key of --cert
     #[arg(long, global = true, env = "ETCDCTL_KEY", value_name = "FILE")]
     pub key: Option<PathBuf>,
     /// The user to log in to the store as, written NAME:PASSWORD, or NAME with ETCDCTL_PASSWORD

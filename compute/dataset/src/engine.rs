@@ -37,8 +37,9 @@ use crate::stage::Threads;
 use crate::sum::sum;
 use crate::warnings::Warnings;
 
-/// Planning recurses once for each nested query, with large frames. Only the part in use takes memory.
-const STACK_BYTES: usize = 32 << 20;
+/// Planning recurses once for each nested query and chained operator, with large frames. This suffices for
+/// the limits of `source::nesting`. Only the part in use takes memory.
+const STACK_BYTES: usize = 128 << 20;
 
 /// The resources that a dataset `Context` may use.
 #[derive(Clone, Debug)]
@@ -79,17 +80,14 @@ pub fn configuration(settings: &Settings) -> SessionConfig {
     // could exceed a low memory limit.
     let for_merging = (settings.memory_bytes / partitions / 8).min(10 << 20);
     // DataFusion sizes batches by rows, not by bytes, and a sort holds several batches at once. So a lower
-    // memory limit needs fewer rows per batch. With records of 1 KiB, this makes a batch an eighth of a
+    // memory limit needs fewer rows per batch. With records of 1 KiB, this makes a batch a 16th of a
     // partition's memory.
-    let batch_rows = (settings.memory_bytes / partitions / (8 << 10)).clamp(64, BATCH_ROWS);
+    let batch_rows = (settings.memory_bytes / partitions / (16 << 10)).clamp(64, BATCH_ROWS);
     SessionConfig::new()
         .with_target_partitions(partitions)
         .with_batch_size(batch_rows)
         .with_sort_spill_reservation_bytes(for_merging)
         .with_information_schema(true)
-        // The limit below makes a shuffle spill each record batch to a file of its own. With several batches
-        // in a file, the shuffle's readers can hang: https://github.com/apache/datafusion/issues/24883
-        .set_usize("datafusion.execution.max_spill_file_size_bytes", 1)
 }
 
 /// Returns the environment that tasks share: a memory pool, a folder for temporary

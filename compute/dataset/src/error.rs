@@ -6,6 +6,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
 
 use crate::step::Step;
@@ -106,16 +107,44 @@ impl From<DataFusionError> for Error {
     }
 }
 
-const MISPLACED_SUBQUERY: &str = "this subquery cannot run at this place of the query: move it \
-    into WHERE, HAVING or the condition of an inner join, and correlate an aggregate only by `inner = outer`";
+const MISPLACED_SUBQUERY: &str = "this subquery cannot run at this place of the query: move it into WHERE, \
+    HAVING or the condition of an inner join, and let it refer to the outer query only by `inner = outer`";
 
-fn is_misplaced_subquery(cause: &str) -> bool {
-    let expression = cause.strip_prefix("Physical plan does not support logical expression ");
-    expression.is_some_and(|it| {
-        ["InSubquery", "Exists", "ScalarSubquery", "OuterReferenceColumn"]
-            .iter()
-            .any(|kind| it.starts_with(kind))
-    })
+/// The beginnings of DataFusion's refusals of subqueries, each with a message that names a remedy.
+const SUBQUERY_REMEDIES: [(&str, &str); 7] = [
+    ("Physical plan does not support logical expression InSubquery", MISPLACED_SUBQUERY),
+    ("Physical plan does not support logical expression Exists", MISPLACED_SUBQUERY),
+    ("Physical plan does not support logical expression ScalarSubquery", MISPLACED_SUBQUERY),
+    ("Physical plan does not support logical expression OuterReferenceColumn", MISPLACED_SUBQUERY),
+    ("In/Exist/SetComparison subquery can only be used", MISPLACED_SUBQUERY),
+    (
+        "Correlated scalar subquery can only be used",
+        "a subquery that refers to the outer query cannot give a value at this place: give it a name in the \
+         select list, and use that name",
+    ),
+    (
+        "Correlated scalar subquery must be aggregated",
+        "a subquery that refers to the outer query and gives one value needs an aggregate: select max(…) of \
+         the value, or use a LEFT JOIN",
+    ),
+];
+
+/// Returns a message with a remedy, if DataFusion has refused a subquery.
+fn subquery_remedy(error: &DataFusionError) -> Option<String> {
+    match error {
+        DataFusionError::NotImplemented(cause) | DataFusionError::Plan(cause) => {
+            let known = SUBQUERY_REMEDIES.iter().find(|(beginning, _)| cause.starts_with(beginning));
+            known.map(|(_, remedy)| remedy.to_string())
+        }
+        // Names with this prefix exist only once a subquery has become a join.
+        DataFusionError::SchemaError(cause, _)
+            if let SchemaError::FieldNotFound { field, .. } = &**cause
+                && cause.to_string().contains("__correlated_sq_") =>
+        {
+            Some(format!("a subquery refers to {field} past the query directly around it: use a join"))
+        }
+        _ => None,
+    }
 }
 
 impl From<&DataFusionError> for Error {
@@ -130,10 +159,7 @@ impl From<&DataFusionError> for Error {
                 Error::Engine(mismatch.cause.clone())
             }
             DataFusionError::ResourcesExhausted(cause) => Error::Memory(cause.clone()),
-            DataFusionError::NotImplemented(cause) if is_misplaced_subquery(cause) => {
-                Error::Engine(MISPLACED_SUBQUERY.into())
-            }
-            _ => Error::Engine(error.strip_backtrace()),
+            root => Error::Engine(subquery_remedy(root).unwrap_or_else(|| error.strip_backtrace())),
         }
     }
 }

@@ -13,6 +13,7 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{collect_partitioned, replace_children_if_necessary};
 use datafusion::prelude::SessionConfig;
 use futures::future::BoxFuture;
@@ -96,10 +97,15 @@ fn yields_left_rows_at_end(node: &Plan) -> bool {
 }
 
 /// Merges the partitions of a join's right side. Ballista would remove a mere `CoalescePartitionsExec`, but a
-/// limit needs it.
+/// limit needs it. The merge loses the order of the rows, so they are sorted again if the join had one.
 fn in_one_task(join: Plan) -> Result<Plan> {
+    let order = join.properties().output_ordering().cloned();
     let mut inputs: Vec<Plan> = join.children().into_iter().cloned().collect();
     let merged = inputs.pop().map(|right| Arc::new(CoalescePartitionsExec::new(right)));
     inputs.extend(merged.map(|right| Arc::new(GlobalLimitExec::new(right, 0, None)) as Plan));
-    replace_children_if_necessary(join, inputs)
+    let join = replace_children_if_necessary(join, inputs)?;
+    Ok(match order {
+        Some(order) => Arc::new(SortExec::new(order, join)),
+        None => join,
+    })
 }

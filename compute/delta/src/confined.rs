@@ -24,8 +24,13 @@ pub struct Confined {
 }
 
 impl Confined {
-    /// Fails for a file outside the root, also if a symbolic link leads there.
-    pub fn check(&self, file: &Url) -> KernelResult<()> {
+    fn check(&self, file: &Url) -> KernelResult<()> {
+        self.key_of(file).map(drop)
+    }
+
+    /// Returns a file's key in the store. Fails for a file outside the root, also if a symbolic link leads
+    /// there.
+    pub fn key_of(&self, file: &Url) -> KernelResult<Key> {
         // The store opens this key, which lacks a final slash. Parsing refuses a `..` that escapes hide.
         let key = Key::from_url_path(file.path())?;
         let is_named_inside = file.as_str().starts_with(self.root.as_str());
@@ -40,7 +45,7 @@ impl Confined {
             _ => is_named_inside,
         };
         if is_inside {
-            return Ok(());
+            return Ok(key);
         }
         Err(KernelError::unsupported(format!(
             "{file} is outside the table's folder. Such files, as a shallow clone has, are not read"

@@ -6,9 +6,11 @@
 //! | `table` | one version of a table: its columns, its files and their rows |
 //! | `condition` | the conditions by which files are skipped |
 //! | `confined` | the engine that reads nothing outside the table's folder |
+//! | `structs` | the changes of structs for which a file is refused |
 
 mod condition;
 mod confined;
+mod structs;
 mod table;
 
 pub use condition::{Comparison, Condition};

@@ -27,6 +27,7 @@ use url::Url;
 
 use crate::condition::Condition;
 use crate::confined::Confined;
+use crate::structs::unreadable_column;
 
 /// The name of a column that is read from every file, and that no table is expected to have.
 const ROW_INDEX: &str = "__quorate_row_index";
@@ -132,8 +133,7 @@ impl Table {
 
     /// Returns the path of a file, unless that is outside the table's folder.
     fn path_of(&self, file: &Url) -> Result<PathBuf> {
-        self.engine.check(file)?;
-        let key = object_store::path::Path::from_url_path(file.path())?;
+        let key = self.engine.key_of(file)?;
         Ok(file
             .host_str()
             .map_or(format!("/{key}"), |bucket| format!("{}://{bucket}/{key}", file.scheme()))
@@ -155,6 +155,19 @@ impl Table {
         // The kernel's own reader takes INT96 for nanoseconds, in which years after 2261 wrap around.
         let stored = ParquetFile::open(&path, bytes).map_err(|error| error.cause)?;
         let physical = scan.physical_schema();
+        let wanted: Schema = physical.as_ref().try_into_arrow()?;
+        if let Some(at) = unreadable_column(wanted.fields(), stored.footer().schema().fields()) {
+            // With a column mapping, only the logical schema has the name that the user knows.
+            let physical_name = wanted.field(at).name();
+            let mode = self.snapshot.table_configuration().column_mapping_mode();
+            let column = scan.logical_schema().fields().find(|it| it.physical_name(mode) == physical_name);
+            return Err(format!(
+                "all fields of a struct in the column {} are newer than this file, which cannot be read: \
+                 rewrite the file, or leave the column out",
+                column.map_or(physical_name, |it| it.name())
+            )
+            .into());
+        }
         let (order, mask) = parquet_read_plan(physical, stored.footer())?;
         let mut indexes = RowIndexBuilder::new(stored.footer().metadata().row_groups()).build()?;
         for rows in stored.batches(mask.unwrap_or_else(ProjectionMask::all)) {

@@ -61,6 +61,8 @@ impl Options {
         };
         let read = |path: &Path| std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()));
         let identity = Identity::from_pem(read(certificate)?, read(key)?);
+        // The libraries bring two providers, so rustls cannot choose. This fails if one is installed already.
+        _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         Ok(Some(ServerTlsConfig::new().identity(identity).timeout(HANDSHAKE_TIMEOUT)))
     }
 

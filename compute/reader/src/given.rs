@@ -7,7 +7,7 @@ use std::sync::Arc;
 use arrow::datatypes::{
     DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Field, FieldRef, Fields, Schema,
 };
-use arrow::ipc::convert::{IpcSchemaEncoder, fb_to_schema};
+use arrow::ipc::convert::{IpcSchemaEncoder, try_fb_to_schema};
 use arrow::ipc::writer::DictionaryTracker;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
@@ -29,7 +29,7 @@ impl<'de> Deserialize<'de> for Given {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let bytes = Vec::<u8>::deserialize(deserializer)?;
         let schema = arrow::ipc::root_as_schema(&bytes).map_err(de::Error::custom)?;
-        let schema = fb_to_schema(schema);
+        let schema = try_fb_to_schema(schema).map_err(de::Error::custom)?;
         let field = schema.fields().first().ok_or_else(|| de::Error::custom("a type is missing"))?;
         Ok(Given(field.data_type().clone()))
     }

@@ -1,5 +1,6 @@
 //! The ways of an answer to a client: directly, or from a cluster through a file.
 
+use std::collections::HashMap;
 use std::io::{self, BufReader, Write};
 use std::path::Path;
 
@@ -20,7 +21,7 @@ pub struct ToClient(Result<Answer, String>);
 impl ToClient {
     pub fn begin(schema: &SchemaRef, warnings: &[String]) -> Self {
         let metadata = (!warnings.is_empty()).then(|| (WARNINGS.to_owned(), warnings.join("\n")));
-        let schema = Schema::new_with_metadata(schema.fields().clone(), metadata.into_iter().collect());
+        let schema = Schema::new_with_metadata(schema.fields().clone(), HashMap::from_iter(metadata));
         ToClient(Answer::begin(&schema).map_err(|error| error.to_string()))
     }
 

@@ -51,9 +51,12 @@ class Delta(Case):
         version = len(list(self.path.glob("_delta_log/*.json")))
         (self.path / f"_delta_log/{version:020}.json").write_text("\n".join(map(json.dumps, actions)))
 
-    def first_file(self):
+    def first_action(self, kind):
         lines = (self.path / f"_delta_log/{0:020}.json").read_text().splitlines()
-        return next(action["add"] for action in map(json.loads, lines) if "add" in action)
+        return next(action[kind] for action in map(json.loads, lines) if kind in action)
+
+    def first_file(self):
+        return self.first_action("add")
 
     def test_every_version_has_its_writers_rows(self):
         write_deltalake(self.path, people(range(30)), partition_by=["Town"])
@@ -97,6 +100,24 @@ class Delta(Case):
         self.commit({"remove": {"path": file["path"], "dataChange": True}}, {"add": added})
         query = """SELECT CAST(date_part('year', "at") AS INT) AS a, "at" = nested['at'][1] AS b FROM t ORDER BY id"""
         self.assertEqual(self.rows(query, TABLE), [{"a": moment.year, "b": True} for moment in moments])
+
+    def test_a_struct_whose_fields_are_all_newer_than_a_file_is_refused(self):
+        for shape in lambda it: it, lambda it: [it, None], lambda it: {"x": 1, "y": it}:
+            with self.subTest(shape("struct")):
+                shutil.rmtree(self.path, ignore_errors=True)
+                write_deltalake(self.path, pa.table({"id": [1], "s": [shape({"a": 1})]}))
+                newer = pa.table({"id": [2], "s": [shape({"a": 1, "b": 2})]})
+                write_deltalake(self.path, newer, mode="append", schema_mode="merge")
+                self.assert_as_writer()
+                metadata = self.first_action("metaData")
+                self.commit({"metaData": metadata | {"schemaString": metadata["schemaString"].replace('"a"', '"b"')}})
+                self.assert_refused("a struct in the column s", "SELECT * FROM t", TABLE)
+                self.assertEqual(self.value("SELECT sum(id) FROM t", TABLE), 3)
+
+    def test_a_file_whose_size_is_not_logged_is_read(self):
+        write_deltalake(self.path, people([1, 2]))
+        self.commit({"add": self.first_file() | {"size": 0}})
+        self.assertEqual(self.value("SELECT sum(id) FROM t", TABLE), 3)
 
     def test_conditions_skip_files(self):
         for first in 0, 30:
@@ -160,6 +181,10 @@ class Delta(Case):
         self.commit({"protocol": {"minReaderVersion": 3, "minWriterVersion": 7, **features}})
         self.assert_refused("futureFeature", "SELECT * FROM t", TABLE)
         self.assertEqual(self.value("SELECT count(*) FROM t", TABLE, "--read=version=0"), 1)
+        features = {"readerFeatures": ["catalogManaged"], "writerFeatures": ["catalogManaged", "inCommitTimestamp"]}
+        metadata = self.first_action("metaData") | {"configuration": {"delta.enableInCommitTimestamps": "true"}}
+        self.commit({"protocol": {"minReaderVersion": 3, "minWriterVersion": 7, **features}}, {"metaData": metadata})
+        self.assert_refused("only its catalog knows", "SELECT * FROM t", TABLE)
 
     def test_files_that_are_elsewhere_or_gone_are_errors(self):
         write_deltalake(self.path, people([1]))
@@ -187,8 +212,7 @@ class Delta(Case):
 
     def test_settings_that_the_kernel_ignores_are_refused_by_name(self):
         write_deltalake(self.path, people([1]))
-        lines = (self.path / f"_delta_log/{0:020}.json").read_text().splitlines()
-        metadata = next(action["metaData"] for action in map(json.loads, lines) if "metaData" in action)
+        metadata = self.first_action("metaData")
         for cause, change in [
             ("mode is future", {"configuration": {"delta.columnMapping.mode": "future"}}),
             ("mode is name", {"configuration": {"delta.columnMapping.mode": "name"}}),

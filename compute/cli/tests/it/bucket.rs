@@ -82,7 +82,9 @@ fn put_empty(runtime: &Runtime, url: &str) {
     *request.uri_mut() = url.parse().unwrap();
     request.headers_mut().insert("content-length", 0.into());
     let credential = AwsCredential { key_id: KEY.into(), secret_key: SECRET.into(), token: None };
-    AwsAuthorizer::new(&credential, "s3", "us-east-1").authorize(&mut request, None);
+    AwsAuthorizer::new(&credential, "s3", "us-east-1")
+        .try_authorize(&mut request, None)
+        .expect("a signature");
     let client = ReqwestConnector::default().connect(&ClientOptions::new().with_allow_http(true)).unwrap();
     assert_eq!(runtime.block_on(client.execute(request)).unwrap().status(), 200);
 }
@@ -94,7 +96,7 @@ pub enum Fault {
     AnswersRenames(&'static str),
     /// Forwards the first request that contains this text, but closes the connection instead of answering.
     LosesAnswerTo(&'static str),
-    /// Refuses renames, and answers each copy request with status 200 and an error in the body, as S3 may.
+    /// Refuses renames, and answers each copy request with status 200 without making the copy, as S3 may.
     FailsCopies,
     /// Answers each listing with 403.
     DeniesListings,
@@ -136,7 +138,8 @@ fn forward(mut client: TcpStream, port: u16, fault: Fault, has_occurred: &Atomic
         match fault {
             Fault::FailsCopies if text.contains("?renameObject") => answer("501 Not Implemented", "")?,
             Fault::FailsCopies if text.contains("x-amz-copy-source:") => {
-                answer("200 OK", "<Error><Code>ServiceUnavailable</Code></Error>")?;
+                // The spaces that keep a long copy's connection alive, and then no result.
+                answer("200 OK", "  ")?;
             }
             Fault::DeniesListings if text.contains("list-type=2") => {
                 answer("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>")?;

@@ -29,8 +29,7 @@ pub static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
 
 /// Returns the path of the program in `examples/stages.rs`.
 pub fn stages() -> PathBuf {
-    let tests = std::env::current_exe().unwrap();
-    tests.parent().unwrap().with_file_name("examples").join("stages")
+    PathBuf::from(env!("CARGO_BIN_EXE_quorate-compute")).with_file_name("examples").join("stages")
 }
 
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {

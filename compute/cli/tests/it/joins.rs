@@ -109,7 +109,12 @@ fn varied_queries() -> Vec<String> {
 }
 
 /// Queries that DataFusion's own plans answer wrongly, each with its rows.
-const PITFALLS: [(&str, &str); 38] = [
+const PITFALLS: [(&str, &str); 40] = [
+    (
+        "SELECT id, coalesce(id IN (SELECT nullif(n, 1) FROM lines WHERE n < 3), true) AS a, \
+         id NOT IN (SELECT n FROM lines WHERE n < 3) AS b FROM orders WHERE id IN (2, 3) ORDER BY 1",
+        "2,true,false 3,true,true",
+    ),
     (
         "SELECT (SELECT count(*) FROM (VALUES ('5'), ('05')) t(s) WHERE s = id) AS c FROM orders WHERE id = 5",
         "2",
@@ -229,6 +234,11 @@ const PITFALLS: [(&str, &str); 38] = [
         "3 4 5",
     ),
     ("SELECT count(*) FROM (SELECT DISTINCT ON (n) of FROM lines EXCEPT ALL SELECT id FROM orders)", "54"),
+    (
+        "SELECT id, (SELECT count(*) FROM (VALUES ('3'), ('03')) v(x) \
+         WHERE x = id AND x <> 'a' OR x = id AND x <> 'b') AS n FROM orders WHERE id IN (2, 3) ORDER BY 1",
+        "2,0 3,2",
+    ),
 ];
 
 fn check_pitfalls(run: impl Fn(&str) -> String) {
@@ -250,7 +260,6 @@ fn a_subquery_that_cannot_run_is_refused_with_a_remedy() {
             "SELECT * FROM orders LEFT JOIN LATERAL (SELECT count(*), 7 FROM lines WHERE n = id) t ON true",
             "lateral total",
         ),
-        ("SELECT id IN (SELECT n FROM lines) FROM orders", "move it into WHERE"),
         (
             "SELECT id FROM orders FULL JOIN lines ON id = n AND of NOT IN (SELECT id FROM orders)",
             "into WHERE",
@@ -264,10 +273,26 @@ fn a_subquery_that_cannot_run_is_refused_with_a_remedy() {
             "SELECT id FROM orders WHERE id IN (SELECT max(n) OVER () FROM lines WHERE n < id)",
             "a window function",
         ),
+        (
+            "SELECT (SELECT count(*) FROM (VALUES ('3'), ('03')) v(x) WHERE x IN (id)) FROM orders",
+            "except by `inner = outer`",
+        ),
+        (
+            "SELECT id FROM orders WHERE EXISTS \
+             (SELECT unnest(x) FROM (SELECT range(n) AS x FROM lines WHERE of = id ORDER BY n LIMIT 1) t)",
+            "below LIMIT",
+        ),
+        ("SELECT (SELECT of FROM lines WHERE n = id) FROM orders", "select max(…) of the value"),
+        ("SELECT id FROM orders ORDER BY (SELECT count(*) FROM lines WHERE of = id)", "give it a name"),
+        (
+            "SELECT id FROM orders WHERE EXISTS (SELECT 1 FROM lines a \
+             WHERE a.n = id AND EXISTS (SELECT 1 FROM lines b WHERE b.of = a.of AND b.n = id))",
+            "refers to orders.id past the query",
+        ),
     ];
     for (query, remedy) in refusals {
         let said = tables().run(&[&["sql", query], &TABLES[..]].concat());
-        assert!(!said.is_success && format!("{said:?}").contains(remedy), "{said:?}");
+        assert!(!said.is_success && format!("{said:?}").contains(remedy), "{query}: {said:?}");
     }
 }
 
@@ -277,6 +302,25 @@ fn deeply_nested_queries_are_planned() {
         format!("SELECT id FROM ({inner}) t{at} WHERE id > 4")
     });
     assert_eq!(run(&query), "id\n5\n");
+}
+
+#[test]
+fn chains_that_would_overflow_the_stack_are_refused_but_long_lists_are_not() {
+    let shell = Shell::new(&[]);
+    let chain = |item: &str, operator: &str, length: usize| vec![item; length].join(operator);
+    shell.refused("", &chain("SELECT 1", " UNION ALL ", 2_001), "more than 2000 queries");
+    shell.refused("", &format!("SELECT 1 FROM {}", chain("range(1)", ",", 2_001)), "more than 2000 queries");
+    for expression in [
+        chain("CASE WHEN true THEN 1 END", "+", 3_000),
+        chain("1", "+", 20_000),
+        chain("(1=1)", " OR ", 5_000),
+        chain("abs(1)", "+", 5_000),
+        (0..20).fold("1".into(), |inner, _| format!("({inner})+{}", chain("1", "+", 1_000))),
+    ] {
+        shell.refused("", &format!("SELECT {expression}"), "more than 10000 words and symbols");
+    }
+    let long_list = format!("SELECT value IN ({}) AS a FROM range(1)", chain("0", ",", 11_000));
+    assert_eq!(shell.answer("", &long_list), "a\ntrue\n");
 }
 
 const AS_WRITTEN: &str = "SET datafusion.optimizer.join_reordering = false;";

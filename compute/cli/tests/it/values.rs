@@ -328,6 +328,11 @@ fn rows_are_inserted_into_declared_tables() {
         );
         assert!(shell.answer("", &script).ends_with("id,name,year\n1,Ada,2025\n2,Bob,2026\n"), "{format}");
     }
+    shell.refused(
+        "",
+        "COPY (SELECT 1 AS id, NULL::INT AS year) TO 'nulls/' STORED AS CSV PARTITIONED BY (year)",
+        "NULL",
+    );
 }
 
 #[test]

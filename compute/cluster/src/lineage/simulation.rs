@@ -1,5 +1,5 @@
-//! Simulates how Ballista runs a job's graph of stages, under our scheduling policy and under Ballista's own.
-//! Executors die, freeze and resume. A seed determines each run.
+//! Simulates how Ballista runs a job's graph of stages, under our scheduling policy. Executors die, freeze
+//! and resume. A seed determines each run.
 //!
 //! The simulation computes no data. Each task only checks the list of files that it is told to read: they
 //! must cover every partition of its input exactly once.
@@ -18,11 +18,10 @@ use ballista_core::serde::protobuf::{
     TaskStatus,
 };
 use ballista_core::serde::scheduler::{
-    ExecutorData, ExecutorMetadata, ExecutorOperatingSystemSpecification, ExecutorSpecification,
+    ExecutorMetadata, ExecutorOperatingSystemSpecification, ExecutorSpecification,
 };
 use ballista_scheduler::cluster::memory::InMemoryClusterState;
 use ballista_scheduler::cluster::{ClusterState, DistributionPolicy};
-use ballista_scheduler::config::TaskDistributionPolicy;
 use ballista_scheduler::planner::DefaultDistributedPlanner;
 use ballista_scheduler::state::execution_graph::{ExecutionGraphBox, StaticExecutionGraph, TaskDescription};
 use ballista_scheduler::state::task_builder::restrict_plan_to_partitions;
@@ -118,7 +117,9 @@ struct World {
     jobs: Arc<HashMap<JobId, JobInfoCache>>,
     cluster: Arc<InMemoryClusterState>,
     /// The policy that assigns tasks to executors: `Lineage`, or `None` for Ballista's own.
-    policy: Option<Lineage>,
+    policy: Lineage,
+    /// A planted bug: after a loss, a task reads the first file of its input twice.
+    repeats_input: bool,
     executors: Vec<Executor>,
     /// The written files, by executor, stage and task.
     files: HashMap<(String, usize, usize), File>,
@@ -138,7 +139,7 @@ enum End {
 }
 
 impl World {
-    fn new(plan: &Plan, seed: u64, is_ours: bool) -> Self {
+    fn new(plan: &Plan, seed: u64, repeats_input: bool) -> Self {
         let id: JobId = "job".into();
         let config = Arc::new(ballista(SessionConfig::new().with_target_partitions(PARTITIONS)));
         let mut planner = DefaultDistributedPlanner::new();
@@ -151,7 +152,8 @@ impl World {
             random: Random(seed),
             jobs: Arc::new(HashMap::from([(id, job.clone())])),
             job,
-            policy: is_ours.then(|| Lineage::new(cluster.clone())),
+            policy: Lineage::new(cluster.clone()),
+            repeats_input,
             cluster,
             executors: vec![],
             files: HashMap::new(),
@@ -237,18 +239,8 @@ impl World {
         free: u32,
     ) -> ballista_core::error::Result<Vec<TaskDescription>> {
         let id = executor.id.clone();
-        let bound = match &self.policy {
-            Some(policy) => {
-                let mut free = AvailableVcores { executor_id: id, vcores: free };
-                policy.bind_tasks(vec![&mut free], self.jobs.clone()).await?
-            }
-            None => {
-                let alone = InMemoryClusterState::default();
-                let data = ExecutorData { executor_id: id, total_vcores: free, available_vcores: free };
-                alone.register_executor(executor.clone(), data).await?;
-                alone.bind_schedulable_tasks(TaskDistributionPolicy::Bias, self.jobs.clone(), None).await?
-            }
-        };
+        let mut free = AvailableVcores { executor_id: id, vcores: free };
+        let bound = self.policy.bind_tasks(vec![&mut free], self.jobs.clone()).await?;
         Ok(bound.into_iter().map(|(_, task)| task).collect())
     }
 
@@ -257,12 +249,14 @@ impl World {
     fn outcome(&mut self, task: &TaskDescription) -> Status {
         let mut readers = vec![];
         // This is the plan that the executor receives.
-        let plan = restrict_plan_to_partitions(task.plan.clone(), &task.global_input_partition_ids).unwrap();
+        let plan =
+            restrict_plan_to_partitions(task.plan.clone(), &task.global_input_partition_ids, None).unwrap();
         collect_readers(&plan, &mut readers);
         for reader in readers {
             for locations in &reader.partition {
                 let (mut found, mut expected) = (vec![], BTreeSet::new());
-                for location in locations {
+                let repeated = locations.first().filter(|_| self.repeats_input && self.losses < LOSSES);
+                for location in locations.iter().chain(repeated) {
                     let id = &location.executor_meta.id;
                     if !self.executors.iter().any(|executor| executor.metadata.id == *id && executor.works())
                     {
@@ -348,7 +342,7 @@ impl World {
         let latest: BTreeMap<_, _> = graph
             .output_locations()
             .into_iter()
-            .map(|location| (location.partition_id.partition_id, location.executor_meta.id))
+            .map(|location| (location.partition_id.partition_id, location.executor_meta.id.clone()))
             .collect();
         let works = |id: &String| {
             self.executors.iter().any(|executor| executor.metadata.id == *id && executor.works())
@@ -384,10 +378,10 @@ fn broken(task: &TaskDescription, reader: &ShuffleReaderExec, executor: &str, pa
 }
 
 /// Runs the plan with each seed. Returns each distinct outcome, with the first seed that led to it.
-async fn ends(plan: &Plan, is_ours: bool) -> BTreeMap<End, u64> {
+async fn ends(plan: &Plan, repeats_input: bool) -> BTreeMap<End, u64> {
     let mut ends = BTreeMap::new();
     for seed in 0..SEEDS {
-        ends.entry(World::new(plan, seed, is_ours).run().await).or_insert(seed);
+        ends.entry(World::new(plan, seed, repeats_input).run().await).or_insert(seed);
     }
     ends
 }
@@ -404,9 +398,9 @@ fn every_partition_is_read_once_whichever_executor_dies() {
     ];
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     for plan in &plans {
-        let ours = runtime.block_on(ends(plan, true));
+        let ours = runtime.block_on(ends(plan, false));
         assert!(ours.keys().all(|end| [End::Right, End::ResultLost].contains(end)), "{ours:?}");
-        let ballistas = runtime.block_on(ends(plan, false));
-        assert!(ballistas.keys().any(|end| matches!(end, End::Wrong(_))), "{ballistas:?}");
+        let planted = runtime.block_on(ends(plan, true));
+        assert!(planted.keys().any(|end| matches!(end, End::Wrong(_))), "{planted:?}");
     }
 }

@@ -32,6 +32,19 @@ enum Need {
     AllRows,
 }
 
+impl Need {
+    /// Returns what the inputs of `plan` must keep so that `plan` meets this need.
+    fn of_inputs(self, plan: &LogicalPlan) -> Need {
+        use LogicalPlan::{Aggregate, Filter, Join, Unnest, Window};
+        match plan {
+            Filter(_) | Join(_) | Unnest(_) if self == Need::AnyRow => Need::DistinctRows,
+            Aggregate(it) if !it.aggr_expr.is_empty() => Need::AllRows,
+            Window(_) => Need::AllRows,
+            _ => self,
+        }
+    }
+}
+
 /// The conditions that have been taken out of a plan.
 #[derive(Default)]
 struct Pulled {
@@ -137,12 +150,7 @@ impl Correlations {
         if !is_correlated(plan) {
             return Ok((plan.clone(), Pulled::default()));
         }
-        let need_of_inputs = match plan {
-            LogicalPlan::Filter(_) | LogicalPlan::Join(_) if need == Need::AnyRow => Need::DistinctRows,
-            LogicalPlan::Aggregate(it) if !it.aggr_expr.is_empty() => Need::AllRows,
-            LogicalPlan::Window(_) => Need::AllRows,
-            _ => need,
-        };
+        let need_of_inputs = need.of_inputs(plan);
         let mut pulled = Pulled::default();
         let pull_input = |input: LogicalPlan| {
             let (input, more) = self.pull(&input, need_of_inputs)?;
@@ -269,10 +277,9 @@ fn is_simple(plan: &LogicalPlan) -> bool {
     let conditions =
         Vec::from_iter(split_conjunction(&filter.predicate).into_iter().filter(|it| it.contains_outer()));
     let can_be_grouped = |groups: &Vec<Expr>| {
-        let is_key = |condition: &&Expr| match equality(condition, filter.input.schema()) {
-            Some((inner, _)) => inner.try_as_col().is_some(),
-            // DataFusion finds an equality that all alternatives have, or refuses the query.
-            None => groups.is_empty() && condition.any_column_refs(),
+        // DataFusion would find equalities in other conditions, too, and group by their uncast operands.
+        let is_key = |condition: &&Expr| {
+            equality(condition, filter.input.schema()).is_some_and(|(inner, _)| inner.try_as_col().is_some())
         };
         conditions.iter().all(is_key) && groups.iter().all(|it| it.try_as_col().is_some())
     };

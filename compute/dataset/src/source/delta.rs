@@ -105,7 +105,7 @@ impl TableProvider for DeltaTable {
     async fn scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         _: Option<usize>,
     ) -> Result<Plan> {
@@ -127,7 +127,7 @@ impl TableProvider for DeltaTable {
             });
             before += file.bytes;
         }
-        let projection = projection.cloned().unwrap_or_else(|| (0..version.columns.len()).collect());
+        let projection = projection.map(Vec::from).unwrap_or_else(|| (0..version.columns.len()).collect());
         let scan = DeltaScan {
             version,
             projection,

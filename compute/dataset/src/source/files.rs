@@ -196,7 +196,7 @@ impl TableProvider for FileTable {
     async fn scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         _: Option<usize>,
     ) -> Result<Plan> {
@@ -216,7 +216,7 @@ impl TableProvider for FileTable {
         if let Some(cause) = &self.without_columns {
             warnings.add(format!("{cause}. So the table has lines, not columns"));
         }
-        let columns = projection.cloned().unwrap_or_else(|| (0..layout.columns.len()).collect());
+        let columns = projection.map(Vec::from).unwrap_or_else(|| (0..layout.columns.len()).collect());
         warnings.add_rounded(columns.iter().map(|at| &layout.columns[*at]));
         let splits = prune::splits(state, layout.clone(), filters).await?;
         Ok(Arc::new(ReadExec::of_splits(layout, columns, splits)?))

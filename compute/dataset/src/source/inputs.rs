@@ -81,8 +81,7 @@ pub struct SampledRead(Arc<Inputs>);
 
 impl SampledRead {
     pub fn succeed(self) {
-        let _ =
-            self.0.sampled_reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
+        let _ = self.0.sampled_reads.try_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
     }
 }
 

@@ -66,7 +66,6 @@ fn make_decimal(expression: &mut Expr, whole: &str, fraction: &str) {
                 fraction.len() as i64,
             )),
             expr: Box::new(Expr::value(Value::SingleQuotedString(text))),
-            array: false,
             format: None,
         };
     }

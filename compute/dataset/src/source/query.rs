@@ -28,7 +28,6 @@ use crate::source::explain::{
 use crate::source::files::{FileTable, is_empty};
 use crate::source::inputs::Inputs;
 use crate::source::literals::keep_digits;
-use crate::source::precedence::correct_precedence;
 use crate::source::set_operations::count_duplicates;
 use crate::source::subqueries::correct_subqueries;
 use crate::source::topic::TopicTable;
@@ -38,7 +37,6 @@ use crate::source::{copy, dates, statement};
 pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
     let state = session.state();
     let mut statement = statement::parse(&state, query)?;
-    for_each_expression(&mut statement, &mut correct_precedence);
     for_each_expression(&mut statement, &mut keep_digits);
     let allowed = copy::take_options(&mut statement)?;
     let plan = Planner::new(session, state, statement).await?.plan().await?;

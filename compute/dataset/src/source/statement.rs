@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, Tokenizer, TokenizerError};
 
 use crate::error::{Error, unreadable};
+use crate::source::nesting;
 
 const READ_ONLY: &str =
     "the server runs only queries of its own tables: SELECT, EXPLAIN, SHOW TABLES, SHOW COLUMNS and DESCRIBE";
@@ -24,7 +25,10 @@ pub struct Client {
 
 pub fn parse(state: &SessionState, text: &str) -> Result<Statement> {
     let parse = |text: &str| state.sql_to_statement(text, &state.config().options().sql_parser.dialect);
-    let rewritten = rewritten(text)?.and_then(|text| parse(&text).ok());
+    // The parser reports what cannot be tokenized.
+    let tokens = tokens(text).unwrap_or_default();
+    nesting::check(tokens.iter().map(|(token, _)| token))?;
+    let rewritten = rewritten(text, &tokens)?.and_then(|text| parse(&text).ok());
     let statement = rewritten.map_or_else(|| parse(text), Ok)?;
     if state.config().get_extension::<Client>().is_some() && !only_reads(&statement) {
         return Err(unreadable(READ_ONLY));
@@ -82,8 +86,7 @@ pub fn split_statements(text: &str) -> Result<Vec<&str>, Error> {
 ///
 /// * The placeholders `?` of JDBC become `$1`, `$2` and so on.
 /// * After a comma, `offset` is the column of a topic, and does not begin a clause.
-fn rewritten(text: &str) -> Result<Option<String>> {
-    let tokens = tokens(text).unwrap_or_default();
+fn rewritten(text: &str, tokens: &[(Token, usize)]) -> Result<Option<String>> {
     let mut rewritten = String::new();
     let mut copied = 0;
     let mut placeholders = 0;

@@ -187,13 +187,13 @@ impl TableProvider for DatasetTable {
     async fn scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         _: &[Expr],
         _: Option<usize>,
     ) -> Result<Plan> {
         let plan = Planner { context: state.task_ctx(), runs_jobs: true }.plan(&self.node).await?;
         let all = columns(&plan.schema(), 0..self.schema.fields().len());
-        let wanted = projection.cloned().unwrap_or_else(|| (0..all.len()).collect());
+        let wanted = projection.map(Vec::from).unwrap_or_else(|| (0..all.len()).collect());
         let named = wanted
             .into_iter()
             .map(|at| ProjectionExpr { expr: all[at].clone(), alias: self.schema.field(at).name().clone() });

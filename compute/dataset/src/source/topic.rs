@@ -234,13 +234,13 @@ impl TableProvider for TopicTable {
     async fn scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         _: Option<usize>,
     ) -> Result<Plan> {
         let columns = self.columns();
         let projection =
-            projection.cloned().unwrap_or_else(|| (0..columns.schema().fields().len()).collect());
+            projection.map(Vec::from).unwrap_or_else(|| (0..columns.schema().fields().len()).collect());
         columns.warn(&self.topic.name, &projection, &Inputs::of(&state.task_ctx()).warnings);
         let filter = prune::predicate(state, columns.schema(), filters);
         let topic = self.topic.clone();

@@ -152,7 +152,9 @@ impl Server {
                 headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
             let request = request.header("content-length", "0").body(HttpRequestBody::empty());
             let mut request = request.map_err(io::Error::other)?;
-            AwsAuthorizer::new(credential, "s3", region).authorize(&mut request, None);
+            AwsAuthorizer::new(credential, "s3", region)
+                .try_authorize(&mut request, None)
+                .map_err(io::Error::other)?;
             let error = match self.client.execute(request).await {
                 Ok(answer) => {
                     self.has_answered.store(true, Ordering::Relaxed);
