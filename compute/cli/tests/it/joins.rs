@@ -311,6 +311,8 @@ fn chains_that_would_overflow_the_stack_are_refused_but_long_lists_are_not() {
     shell.refused("", &chain("SELECT 1", " UNION ALL ", 2_001), "more than 2000 queries");
     shell.refused("", &format!("SELECT 1 FROM {}", chain("range(1)", ",", 2_001)), "more than 2000 queries");
     for expression in [
+        chain("t.when", "+", 5_000),
+        format!("NULL::{}", chain("STRUCT<a INT, b INT>", "::", 2_000)),
         chain("CASE WHEN true THEN 1 END", "+", 3_000),
         chain("1", "+", 20_000),
         chain("(1=1)", " OR ", 5_000),
@@ -319,6 +321,8 @@ fn chains_that_would_overflow_the_stack_are_refused_but_long_lists_are_not() {
     ] {
         shell.refused("", &format!("SELECT {expression}"), "more than 10000 words and symbols");
     }
+    let wide = Vec::from_iter((0..2_001).map(|at| format!("1 AS c{at}"))).join(",");
+    assert!(shell.answer("", &format!("SELECT 1 IS DISTINCT FROM 2 AS a, {wide}")).starts_with("a,c0,"));
     let long_list = format!("SELECT value IN ({}) AS a FROM range(1)", chain("0", ",", 11_000));
     assert_eq!(shell.answer("", &long_list), "a\ntrue\n");
 }

@@ -20,6 +20,20 @@ struct Items {
     is_case: bool,
     /// True within `FROM`, where a comma is a join.
     are_tables: bool,
+    /// The open brackets of types such as `STRUCT<a INT, b INT>`, whose commas end no item.
+    open_types: usize,
+}
+
+impl Items {
+    fn count_open_types(&mut self, before: Keyword, token: &Token) {
+        let is_type = matches!(before, Keyword::STRUCT | Keyword::ARRAY | Keyword::MAP);
+        self.open_types = match token {
+            Token::Lt if is_type => self.open_types + 1,
+            Token::Gt => self.open_types.saturating_sub(1),
+            Token::ShiftRight => self.open_types.saturating_sub(2),
+            _ => self.open_types,
+        };
+    }
 }
 
 /// Checks the tokens of a statement, which come without spaces and comments.
@@ -27,8 +41,14 @@ pub fn check<'a>(tokens: impl Iterator<Item = &'a Token>) -> Result<()> {
     let mut queries = 0;
     let mut items = Items::default();
     let mut enclosing = vec![];
+    let mut previous = (&Token::EOF, Keyword::NoKeyword);
     for token in tokens {
-        let keyword = if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword };
+        let keyword = match token {
+            Token::Word(word) if *previous.0 != Token::Period => word.keyword,
+            _ => Keyword::NoKeyword,
+        };
+        let (_, before) = std::mem::replace(&mut previous, (token, keyword));
+        items.count_open_types(before, token);
         let closes = matches!(token, Token::RParen | Token::RBracket | Token::RBrace)
             || keyword == Keyword::END && items.is_case;
         match (token, keyword) {
@@ -40,7 +60,8 @@ pub fn check<'a>(tokens: impl Iterator<Item = &'a Token>) -> Result<()> {
                 let inner = std::mem::replace(&mut items, enclosing.pop().unwrap_or_default());
                 items.current += inner.longest + 2;
             }
-            (Token::Comma, _) | (_, Keyword::WHEN) => {
+            (_, Keyword::WHEN) if items.is_case => items.current = 0,
+            (Token::Comma, _) if items.open_types == 0 => {
                 queries += usize::from(items.are_tables);
                 items.current = 0;
             }
@@ -49,9 +70,9 @@ pub fn check<'a>(tokens: impl Iterator<Item = &'a Token>) -> Result<()> {
                 items.current = 0;
                 items.are_tables = keyword == Keyword::JOIN;
             }
-            (_, Keyword::FROM | Keyword::BY) => {
+            (_, Keyword::FROM | Keyword::BY) if before != Keyword::DISTINCT => {
                 items.current += 1;
-                items.are_tables = keyword == Keyword::FROM && !items.is_case;
+                items.are_tables = keyword == Keyword::FROM;
             }
             _ => items.current += 1,
         }
