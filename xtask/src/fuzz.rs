@@ -69,7 +69,7 @@ fn fuzz(target: &str, seconds: u32) -> Result<(), String> {
     match command.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(_) => Err(format!(
-            "{target} failed. If an input did it, its file is named above: move it to {found}/, where the tests repeat it"
+            "{target} failed. If an input did it, its file is named above: move it to {found}/, so that every later run repeats it"
         )),
         Err(error) => Err(format!("cannot run cargo: {error}")),
     }
