@@ -1,5 +1,8 @@
 //! The task that runs a member's [feed](crate::feed): it proposes the entries in their order, reports to the
 //! leader, and gives the feed up when it is of no more use. Without connections it has no timer.
+//!
+//! On a busy member, ticks come late. The leader's timeout does not, so what must precede it is timed by the
+//! clock and not counted in ticks.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,7 +13,7 @@ use quorate_node::Cluster;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::feed::{Connections, RESTORING};
-use crate::replica::{FEED_ELECTION_TIMEOUTS, VirtualHostReplica, election_ticks};
+use crate::replica::{FEED_ELECTION_TIMEOUTS, VirtualHostReplica};
 use crate::space::Space;
 use crate::{blocking, calls, directory};
 
@@ -63,12 +66,12 @@ struct Driver<'a> {
     cluster: Arc<Cluster>,
     host: &'a Arc<VirtualHostReplica>,
     space: &'a Space,
-    election_ticks: u32,
+    election_timeout: Duration,
     /// The round and the leader to which entries were last sent.
     leader: Option<(u64, u64)>,
     next_tick: Instant,
-    ticks_since_report: u32,
-    leaderless_ticks: u32,
+    last_report: Instant,
+    leaderless_since: Option<Instant>,
     last_used: Instant,
     /// The feeds whose members were gone at the last report.
     orphans: Vec<FeedId>,
@@ -77,14 +80,14 @@ struct Driver<'a> {
 impl<'a> Driver<'a> {
     fn new(cluster: Arc<Cluster>, host: &'a Arc<VirtualHostReplica>, space: &'a Space) -> Self {
         Driver {
-            election_ticks: election_ticks(&cluster.node.config),
+            election_timeout: Duration::from_millis(cluster.node.config.election_timeout_ms),
             cluster,
             host,
             space,
             leader: None,
             next_tick: Instant::now(),
-            ticks_since_report: 0,
-            leaderless_ticks: 0,
+            last_report: Instant::now(),
+            leaderless_since: None,
             last_used: Instant::now(),
             orphans: Vec::new(),
         }
@@ -133,7 +136,7 @@ impl<'a> Driver<'a> {
             return;
         }
         self.next_tick = now + TICK;
-        let block_reason = match self.check() {
+        let block_reason = match self.check(now) {
             Ok(block_reason) => block_reason,
             Err(why) => return self.host.feed.abandon(why),
         };
@@ -145,9 +148,8 @@ impl<'a> Driver<'a> {
             }
             connections.multiplexer.open_feed()
         });
-        self.ticks_since_report += 1;
-        if let Some(feed) = open_feed.flatten().filter(|_| self.ticks_since_report >= self.election_ticks) {
-            self.ticks_since_report = 0;
+        if let Some(feed) = open_feed.flatten().filter(|_| now - self.last_report >= self.election_timeout) {
+            self.last_report = now;
             calls::report(&self.cluster, self.host, feed);
             self.end_orphans();
         }
@@ -170,14 +172,14 @@ impl<'a> Driver<'a> {
     }
 
     /// Returns why publishers are blocked, or as an error why all connections must close.
-    fn check(&mut self) -> Result<Option<&'static str>, &'static str> {
+    fn check(&mut self, now: Instant) -> Result<Option<&'static str>, &'static str> {
         let VirtualHostReplica { replica, name, .. } = &**self.host;
         let directory = self.cluster.directory();
         let entry = directory::find(&directory, name).filter(|entry| entry.id == replica.id);
         let entry = entry.ok_or("the virtual host has been deleted")?;
-        self.leaderless_ticks = if self.host.has_leader() { 0 } else { self.leaderless_ticks + 1 };
-        if self.leaderless_ticks / LEADERLESS_ELECTION_TIMEOUTS >= self.election_ticks {
-            self.leaderless_ticks = 0;
+        self.leaderless_since = (!self.host.has_leader()).then(|| self.leaderless_since.unwrap_or(now));
+        let timeout = LEADERLESS_ELECTION_TIMEOUTS * self.election_timeout;
+        if self.leaderless_since.take_if(|since| now - *since >= timeout).is_some() {
             return Err("this member reaches no leader of the virtual host");
         }
         let state = self.host.read().filter(|_| !replica.is_withdrawn());

@@ -83,6 +83,9 @@ fn the_deliveries_and_exclusive_queues_of_a_dead_member_are_released() {
 }
 
 mod long {
+    use std::thread::sleep;
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -130,5 +133,26 @@ mod long {
         assert_eq!(failure.code(), CONNECTION_FORCED, "{failure}");
         assert_eq!(load.finish().check_undisturbed(), Ok(()));
         assert_holds(&mut connect(&cluster, hung), "held", &["held*"]);
+    }
+
+    /// The follower runs for less than a tick at a time, as if it were overloaded. That goes on for longer
+    /// than the leader waits for a silent member.
+    #[test]
+    fn a_slow_follower_keeps_its_connections_and_deliveries() {
+        let cluster = start(3);
+        connect(&cluster, 0);
+        await_state(&cluster, 0, "healthy");
+        let [slow, _] = others(leader(&cluster));
+        let mut client = connect(&cluster, slow);
+        fill(&mut client, "held", &["held"]);
+        let tag = client.get("held").expect("an answer").expect("a message").tag;
+        for _ in 0..32 {
+            cluster.hang(slow, true);
+            sleep(Duration::from_millis(750));
+            cluster.hang(slow, false);
+            sleep(Duration::from_millis(40));
+        }
+        client.ack(tag).and_then(|()| client.requeue_all()).expect("the connection is still open");
+        assert_holds(&mut client, "held", &[]);
     }
 }
