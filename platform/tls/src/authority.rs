@@ -149,11 +149,9 @@ impl ClusterAuthority {
             }
             key => key?,
         };
-        let mut params = subject.params()?;
+        let mut params = subject.end_entity_params()?;
         let serial = [&SERIAL_TAG[..], &member.to_be_bytes(), &random()?].concat();
         params.serial_number = Some(SerialNumber::from_slice(&serial));
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.use_authority_key_identifier_extension = true;
         write(&pair.cert_file, &(params.signed_by(&key, &self.issuer)?.pem() + &self.chain), 0o644)
     }
 }

@@ -66,6 +66,15 @@ impl Subject {
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         Ok(params)
     }
+
+    /// Returns the parameters of a certificate that an authority signs. It has the key identifiers of RFC
+    /// 5280, without which strict verifiers refuse it, as Python's does since 3.13.
+    pub(crate) fn end_entity_params(&self) -> Result<CertificateParams, rcgen::Error> {
+        let mut params = self.params()?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        Ok(params)
+    }
 }
 
 fn now() -> OffsetDateTime {
@@ -105,7 +114,7 @@ impl Authority {
     /// Fails if a host name is invalid.
     pub fn issue(&self, subject: &Subject) -> Result<Issued, TlsError> {
         let key = new_key()?;
-        Ok(Issued { certificate: subject.params()?.signed_by(&key, &self.issuer)?, key })
+        Ok(Issued { certificate: subject.end_entity_params()?.signed_by(&key, &self.issuer)?, key })
     }
 
     /// Returns a revocation list, in PEM, for the certificates in the files `revoked`.

@@ -1,5 +1,6 @@
 //! Clients over TLS.
 
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -137,11 +138,22 @@ fn dev_makes_certificates_and_says_how_to_use_them() {
     assert!(words.contains(&"--cacert") && line.contains("https://127.0.0.1"), "{line}");
     assert_eq!(crate::common::ok(&words), "OK\n");
     bench(&words[3..]);
+    let authority = words.iter().skip_while(|word| **word != "--cacert").nth(1).expect("a file");
+    verify_strictly(Path::new(authority));
     let Ok(version) = Command::new("etcdctl").env("ETCDCTL_API", "3").arg("version").output() else {
         return quorate_harness::skip("etcdctl is not installed");
     };
     let put = Command::new("etcdctl").env("ETCDCTL_API", "3").args(&words).output().expect("etcdctl runs");
     assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n", "{put:?} {version:?}");
+}
+
+/// Verifies the certificates beside `authority` by all rules of RFC 5280, as Python does since 3.13.
+fn verify_strictly(authority: &Path) {
+    let mut command = Command::new("openssl");
+    command.args(["verify", "-x509_strict", "-CAfile"]).arg(authority);
+    command.args(["member.pem", "client.pem"].map(|name| authority.with_file_name(name)));
+    let Ok(output) = command.output() else { return quorate_harness::skip("openssl is not installed") };
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Turns authentication on, and runs `quorate bench` over TLS as a user. `flags` name the endpoints and the
