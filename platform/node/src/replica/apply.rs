@@ -398,11 +398,13 @@ impl<H: KindHost> Applier<H> {
     }
 
     fn measure(&self, begun: Instant, entries: usize) {
-        let (node, taken) = (&self.host.replica().node, begun.elapsed());
+        let node = &self.host.replica().node;
+        let taken = begun.elapsed();
         node.metrics.apply.observe(taken.as_secs_f64());
         if taken > node.config.warning_apply_duration {
             node.metrics.slow_applies.inc();
-            tracing::warn!(?taken, entries, "applying entries takes long (--warning-apply-duration)");
+            let group = self.host.replica().name();
+            tracing::warn!(group, ?taken, entries, "applying entries takes long (--warning-apply-duration)");
         }
     }
 
