@@ -1,15 +1,12 @@
 //! CRC-32C (Castagnoli), the checksum of log frames, records, blocks and messages between members.
 //!
 //! `crc_fast` computes it with the processor's vector instructions. That library's code would be inlined into
-//! every caller, so this crate wraps it and compiles it once, fully optimised. Builds for WebAssembly use
-//! lookup tables instead.
+//! every caller, so this crate wraps it and compiles it once, fully optimised. Builds for WebAssembly use the
+//! smaller library `crc32c` instead.
 #![forbid(unsafe_code)]
 
-#[cfg(any(target_family = "wasm", test))]
-mod tables;
-
 #[cfg(target_family = "wasm")]
-pub use tables::{crc32c, crc32c_append};
+pub use crc32c::{crc32c, crc32c_append};
 
 #[cfg(not(target_family = "wasm"))]
 #[inline(never)]
@@ -38,11 +35,8 @@ mod tests {
         for length in (0..1_200).chain([2_048, 4_097, 65_536]) {
             for start in 0..64 {
                 let (earlier, bytes) = data[..start + length].split_at(start);
-                let expected = [crc32c::crc32c(bytes), crc32c::crc32c(&data[..start + length])];
-                let with_vectors = [crc32c(bytes), crc32c_append(crc32c(earlier), bytes)];
-                let with_tables =
-                    [tables::crc32c(bytes), tables::crc32c_append(tables::crc32c(earlier), bytes)];
-                assert_eq!([with_vectors, with_tables], [expected; 2], "{length} bytes at {start}");
+                assert_eq!(crc32c(bytes), crc32c::crc32c(bytes), "{length} bytes at {start}");
+                assert_eq!(crc32c_append(crc32c(earlier), bytes), crc32c::crc32c(&data[..start + length]));
             }
         }
     }
