@@ -12,15 +12,13 @@ use quorate_feed::FeedId;
 use quorate_node::Cluster;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::feed::{Connections, RESTORING};
+use crate::feed::{Connections, RESTORING, TICK};
 use crate::replica::{FEED_ELECTION_TIMEOUTS, VirtualHostReplica};
 use crate::space::Space;
 use crate::{blocking, calls, directory};
 
-const TICK: Duration = Duration::from_millis(50);
-
 /// Connections are closed after this many election timeouts without a leader, so that their clients try
-/// another member. That must be sooner than a leader ends the feed, and gives their deliveries to others.
+/// another member. Normally that is before a leader ends the feed, and gives their deliveries to others.
 const LEADERLESS_ELECTION_TIMEOUTS: u32 = 5;
 
 /// A feed stays open for this long after its last connection, so that short connections do not each open one.

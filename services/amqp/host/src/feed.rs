@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLockReadGuard};
 use quorate_amqp::{ConnectionKey, Event, Multiplexer};
@@ -15,7 +16,10 @@ use quorate_queues::{Action, Output, VirtualHost};
 use quorate_storage::Store;
 use tokio::sync::Notify;
 
-use crate::replica::{VirtualHostReplica, election_ticks};
+use crate::replica::VirtualHostReplica;
+
+/// The interval at which the driver ticks a feed. It is longer than a replica's tick.
+pub const TICK: Duration = Duration::from_millis(50);
 
 pub const RESTORING: &str = "the virtual host is being restored from a backup";
 
@@ -158,7 +162,7 @@ impl Link {
                 Phase::Closed(why) => return Err(why),
                 Phase::Unused => {
                     let member = NodeId(host.replica.member());
-                    let timeout_ticks = election_ticks(&host.replica.node.config);
+                    let timeout_ticks = repeat_ticks(host.replica.node.config.election_timeout_ms);
                     let multiplexer = Multiplexer::new(member, entropy(), state.feeds(), timeout_ticks);
                     *phase = Phase::InUse(Connections {
                         multiplexer,
@@ -207,5 +211,20 @@ impl Drop for Link {
             connections.multiplexer.remove_connection(self.key);
         });
         self.host.feed.changed.notify_one();
+    }
+}
+
+/// Returns the ticks after which entries that make no progress are proposed again: one election timeout.
+fn repeat_ticks(election_timeout_ms: u64) -> u32 {
+    election_timeout_ms.div_ceil(TICK.as_millis() as u64).try_into().unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_are_repeated_after_one_election_timeout() {
+        assert_eq!(repeat_ticks(1_000) * TICK, Duration::from_secs(1));
     }
 }

@@ -116,10 +116,6 @@ impl VirtualHostReplica {
     }
 }
 
-pub fn election_ticks(config: &Config) -> u32 {
-    config.election_timeout_ms.div_ceil(TICK.as_millis() as u64).try_into().unwrap_or(u32::MAX)
-}
-
 fn timeout_ticks(config: &Config) -> u32 {
     let ticks = FEED_ELECTION_TIMEOUTS * config.election_timeout_ms / TICK.as_millis() as u64;
     ticks.try_into().unwrap_or(u32::MAX)

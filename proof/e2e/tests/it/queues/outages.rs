@@ -1,6 +1,8 @@
 //! A virtual host that has lost the majority of its replicas.
 
 mod long {
+    use std::time::{Duration, Instant};
+
     use quorate_harness::amqp::Amqp;
     use quorate_harness::proxy::Proxies;
     use quorate_harness::{Cluster, TIMEOUT, wait_until};
@@ -27,11 +29,14 @@ mod long {
             proxies.set((ids[alone], other), |rule| rule.cut = true);
             proxies.set((ids[other], alone), |rule| rule.cut = true);
         }
+        let cut = Instant::now();
 
         for outcome in [publisher.put("unconfirmed", "lost"), consumer.delivery().map(drop)] {
             let failure = outcome.expect_err("the connection ends");
             assert_eq!(failure.code(), CONNECTION_FORCED, "{failure}");
         }
+        // The member needs about two seconds to notice, and then waits for five.
+        assert!(cut.elapsed() < Duration::from_secs(20), "closed after {:?}", cut.elapsed());
         let failure = Amqp::connect(cluster.amqp_port(alone)).err().expect("a refusal");
         assert!(failure.code().is_some(), "{failure}");
         await_count(&mut connect(&cluster, others(alone)[0]), "work", 1);
