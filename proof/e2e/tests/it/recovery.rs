@@ -20,6 +20,9 @@ const PUTS: u64 = 20_500;
 /// The number of puts in flight at a time.
 const AT_ONCE: u64 = 64;
 
+/// The delay of a slow link to a follower.
+const LINK_DELAY: Duration = Duration::from_millis(400);
+
 quorate_harness::under_each_protocol!(
     async followers_and_leaders_come_back_from_a_clean_stop,
     one_snapshot_suffices_although_the_group_keeps_writing,
@@ -105,19 +108,34 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
     }
 }
 
-/// If the writer stalls, the follower catches up, and may rightly need a snapshot for the later writes. So
-/// there are several attempts. A leader that does not keep its log fails each of them.
+/// What has happened while a follower returned.
+#[derive(Debug)]
+struct Return {
+    installed_snapshots: usize,
+    /// The snapshots that the leader had made when the first was installed.
+    early_snapshots: usize,
+    /// An upper bound on the time between two entries.
+    longest_pause: Duration,
+}
+
+/// Only two causes of a further snapshot lead to another attempt. If the writer pauses, the follower catches
+/// up, and may then fall behind again. And a link that is reset during a transfer starts a second one.
 async fn one_snapshot_suffices_although_the_group_keeps_writing(protocol: &str) {
-    let mut counts = Vec::new();
-    while counts.last() != Some(&1) {
-        assert!(counts.len() < 8, "snapshots in each attempt: {counts:?}");
-        counts.push(snapshots_for_a_return_under_writes(protocol).await);
+    let mut attempts = Vec::new();
+    while attempts.len() < 8 {
+        let attempt = return_under_writes(protocol).await;
+        if attempt.installed_snapshots == 1 {
+            return;
+        }
+        assert!(attempt.longest_pause >= LINK_DELAY || attempt.early_snapshots > 1, "{attempt:?}");
+        attempts.push(attempt);
     }
+    panic!("{attempts:?}");
 }
 
 /// The leader retains only five entries, and its link to a returning follower is slow. So it takes several
 /// checkpoints between two batches of entries for that follower.
-async fn snapshots_for_a_return_under_writes(protocol: &str) -> usize {
+async fn return_under_writes(protocol: &str) -> Return {
     let setup = setup(3).protocol(protocol).with_stable_leader().flag("--snapshot-count=5").proxied();
     let mut cluster = Cluster::prepare(setup);
     let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
@@ -137,21 +155,31 @@ async fn snapshots_for_a_return_under_writes(protocol: &str) -> usize {
     }
     cluster.await_checkpoint(&[leader]).await;
     let link = (u64::from_str_radix(&cluster.id(leader, leader), 16).expect("an id"), away);
-    proxies.set(link, |rule| rule.delay = Duration::from_millis(400));
+    proxies.set(link, |rule| rule.delay = LINK_DELAY);
     let installed = |cluster: &Cluster| cluster.log(away).matches("from the leader is installed").count();
+    let made = |cluster: &Cluster| cluster.log(leader).matches("sending a snapshot").count();
     let before = installed(&cluster);
+    let made_before = made(&cluster);
     cluster.launch(away);
     let begun = Instant::now();
     let mut written_since = 0;
+    let mut early_snapshots = 0;
+    let mut times = vec![begun];
     while written_since < 100 {
         assert!(begun.elapsed() < TIMEOUT, "no snapshot arrives: {}", cluster.post_mortem());
         write().await;
+        times.push(Instant::now());
         tokio::time::sleep(Duration::from_millis(10)).await;
-        written_since += usize::from(installed(&cluster) > before);
+        let made_so_far = made(&cluster) - made_before;
+        match installed(&cluster) > before {
+            true => written_since += 1,
+            false => early_snapshots = made_so_far,
+        }
     }
     cluster.agree().await;
     tokio::task::block_in_place(|| drop(proxies));
-    installed(&cluster) - before
+    let longest_pause = times.array_windows().map(|[from, _, to]| *to - *from).max().unwrap_or_default();
+    Return { installed_snapshots: installed(&cluster) - before, early_snapshots, longest_pause }
 }
 
 /// The leader may keep 32 MiB for the follower. The snapshot would take more than a minute.
