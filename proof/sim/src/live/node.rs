@@ -134,7 +134,7 @@ fn text_of(entry: Entry) -> String {
 /// Returns the kind of a log record of atomic commit in lower case, such as `prepare`.
 fn name_of(record: &Record) -> String {
     let text = format!("{record:?}");
-    text.split(' ').next().unwrap_or_default().to_lowercase()
+    text.split(' ').next().unwrap_or_default().to_ascii_lowercase()
 }
 
 fn site_state(site: &LedgerService) -> u64 {
@@ -169,7 +169,7 @@ impl<R: Rules + Clone> Shown for Member<R> {
         let Some(process) = self.process() else { return };
         let view = &process.view;
         line.text("id", &format!("{:016x}", view.own.id.0))
-            .text("phase", &format!("{:?}", view.phase).to_lowercase());
+            .text("phase", &format!("{:?}", view.phase).to_ascii_lowercase());
         if let Some(peer) = view.predecessor {
             line.number("predecessor", peer.node.0);
         }
