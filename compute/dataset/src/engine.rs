@@ -73,12 +73,15 @@ fn machine_memory_bytes() -> usize {
     total.min(limit)
 }
 
+/// Returns the memory that each partition's sort reserves for its merges. DataFusion's default of 10 MiB
+/// could exceed a low memory limit.
+fn merge_workspace_bytes(settings: &Settings) -> usize {
+    (settings.memory_bytes / settings.partitions.max(1) / 8).min(10 << 20)
+}
+
 /// Returns the configuration of DataFusion's sessions.
 pub fn configuration(settings: &Settings) -> SessionConfig {
     let partitions = settings.partitions.max(1);
-    // The memory that each partition's sort reserves for its final merge. DataFusion's default of 10 MiB
-    // could exceed a low memory limit.
-    let for_merging = (settings.memory_bytes / partitions / 8).min(10 << 20);
     // DataFusion sizes batches by rows, not by bytes, and a sort holds several batches at once. So a lower
     // memory limit needs fewer rows per batch. With records of 1 KiB, this makes a batch a 16th of a
     // partition's memory.
@@ -86,14 +89,14 @@ pub fn configuration(settings: &Settings) -> SessionConfig {
     SessionConfig::new()
         .with_target_partitions(partitions)
         .with_batch_size(batch_rows)
-        .with_sort_spill_reservation_bytes(for_merging)
+        .with_sort_spill_reservation_bytes(merge_workspace_bytes(settings))
         .with_information_schema(true)
 }
 
 /// Returns the environment that tasks share: a memory pool, a folder for temporary
 /// files, and access to buckets.
 pub fn environment(settings: &Settings) -> Result<Arc<RuntimeEnv>, DataFusionError> {
-    let memory = Arc::new(Memory::new(settings.memory_bytes));
+    let memory = Arc::new(Memory::new(settings.memory_bytes, merge_workspace_bytes(settings)));
     let folder = SpillFolder::new(settings.scratch.clone().unwrap_or_else(std::env::temp_dir));
     let disk = DiskManagerBuilder::default().with_temp_file_factory(Arc::new(folder));
     let builder = RuntimeEnvBuilder::new().with_object_store_registry(Arc::new(Stores::default()));

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use quorate_dataset::datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
 use quorate_dataset::{Context, Dataset, Error, Settings, Text};
 
 use crate::data::{Random, below, folder};
@@ -120,4 +121,44 @@ fn sorting_lines() {
         }
         Ok(())
     });
+}
+
+/// Takes all memory for another operator, as the merge of a concurrent sort can.
+fn take_all_memory(cx: &Context, can_spill: bool) -> MemoryReservation {
+    let pool = &cx.session().runtime_env().memory_pool;
+    let MemoryLimit::Finite(bytes) = pool.memory_limit() else { panic!("the pool has a limit") };
+    let reservation = MemoryConsumer::new("other").with_can_spill(can_spill).register(pool);
+    reservation.grow(bytes);
+    reservation
+}
+
+#[test]
+fn a_sort_merges_its_spill_files_while_others_hold_all_memory() {
+    let scratch = folder(&[]);
+    let cx = limited(scratch.path());
+    let _taken = take_all_memory(&cx, false);
+    let line = |number| (Random(number).below(u64::MAX), Text::from(format!("{number:4000}")));
+    cx.parallelize(0..2_000).map(line).register("lines", &["key", "line"]).unwrap();
+    let sorted = cx.sql::<(u64, Text)>("SELECT * FROM lines ORDER BY key").collect().unwrap();
+    assert!(sorted.len() == 2_000 && sorted.is_sorted());
+}
+
+/// An operator that can spill leaves the sort its share, so the sort collects many batches before it merges.
+#[test]
+fn a_sort_merges_its_batches_while_others_hold_all_memory() {
+    let cx = Context::with(&Settings { partitions: 1, memory_bytes: MEMORY_BYTES, scratch: None });
+    let _taken = take_all_memory(&cx, true);
+    let query = "SELECT value % 1000 AS rest, value FROM generate_series(1, 100000) ORDER BY rest, value";
+    let sorted = cx.sql::<(i64, i64)>(query).collect().unwrap();
+    assert!(sorted.len() == 100_000 && sorted.is_sorted());
+}
+
+#[test]
+fn a_small_cross_join_runs_while_others_hold_all_memory() {
+    let scratch = folder(&[]);
+    let cx = limited(scratch.path());
+    let _taken = take_all_memory(&cx, false);
+    cx.parallelize(0..500u64).register("numbers", &["number"]).unwrap();
+    let pairs = cx.sql::<(u64, u64)>("SELECT a.number AS a, b.number AS b FROM numbers a, numbers b");
+    assert_eq!(pairs.count().unwrap(), 500 * 500);
 }
