@@ -65,13 +65,13 @@ impl RunTarget {
         });
         connect(&cx, &self.store);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let cancelled = cx.clone();
+        let cancel = cx.canceller();
         std::thread::spawn(move || {
             loop {
                 runtime.block_on(async {
                     if is_prompt { signals::interrupted().await } else { signals::ended().await }
                 });
-                cancelled.cancel();
+                cancel();
             }
         });
         Ok(cx)

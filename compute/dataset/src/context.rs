@@ -284,6 +284,12 @@ impl Context {
         self.0.cancel();
     }
 
+    /// Returns a function that does the same as [`cancel`](Context::cancel), but does not keep the context
+    /// and its temporary files alive.
+    pub fn canceller(&self) -> impl Fn() + Send + use<> {
+        self.0.canceller()
+    }
+
     /// Returns DataFusion's own context, which gives access to all its features for tables.
     pub fn session(&self) -> &SessionContext {
         &self.0.session

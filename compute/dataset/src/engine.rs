@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::available_parallelism;
+use std::time::Duration;
 
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::TableProvider;
@@ -16,7 +17,7 @@ use datafusion::physical_plan::displayable;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::StreamExt;
 use futures::future::{Either, select};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
 use crate::checked::Arithmetic;
@@ -40,6 +41,9 @@ use crate::warnings::Warnings;
 /// Planning recurses once for each nested query and chained operator, with large frames. This suffices for
 /// the limits of `source::nesting`. Only the part in use takes memory.
 const STACK_BYTES: usize = 128 << 20;
+
+/// How long a dropped engine waits for the tasks of a cancelled or failed action, which own spill files.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The resources that a dataset `Context` may use.
 #[derive(Clone, Debug)]
@@ -96,9 +100,19 @@ pub fn configuration(settings: &Settings) -> SessionConfig {
 /// Returns the environment that tasks share: a memory pool, a folder for temporary
 /// files, and access to buckets.
 pub fn environment(settings: &Settings) -> Result<Arc<RuntimeEnv>, DataFusionError> {
+    environment_with(settings, Arc::new(SpillFolder::new(scratch_folder(settings))))
+}
+
+fn scratch_folder(settings: &Settings) -> PathBuf {
+    settings.scratch.clone().unwrap_or_else(std::env::temp_dir)
+}
+
+fn environment_with(
+    settings: &Settings,
+    spills: Arc<SpillFolder>,
+) -> Result<Arc<RuntimeEnv>, DataFusionError> {
     let memory = Arc::new(Memory::new(settings.memory_bytes, merge_workspace_bytes(settings)));
-    let folder = SpillFolder::new(settings.scratch.clone().unwrap_or_else(std::env::temp_dir));
-    let disk = DiskManagerBuilder::default().with_temp_file_factory(Arc::new(folder));
+    let disk = DiskManagerBuilder::default().with_temp_file_factory(spills);
     let builder = RuntimeEnvBuilder::new().with_object_store_registry(Arc::new(Stores::default()));
     builder.with_memory_pool(memory).with_disk_manager_builder(disk).build_arc()
 }
@@ -114,6 +128,7 @@ pub struct Engine {
     pub job: Job,
     pub inputs: Arc<Inputs>,
     joins: Arc<PlanJoins>,
+    spills: Arc<SpillFolder>,
     counters: Mutex<BTreeMap<String, u64>>,
     /// Sending on this channel cancels all running actions.
     cancel: watch::Sender<()>,
@@ -127,10 +142,7 @@ impl Engine {
         if let Some(cluster) = cluster {
             config = cluster.configure(config).with_extension(Arc::new(Remote(cluster)));
         }
-        let inputs = Arc::new(Inputs::new(
-            settings.scratch.clone().unwrap_or_else(std::env::temp_dir),
-            warnings.clone(),
-        ));
+        let inputs = Arc::new(Inputs::new(scratch_folder(settings), warnings.clone()));
         config = config.with_extension(inputs.clone());
         // Allow many blocking threads: each partition of each stage occupies one, and all stages of a long
         // chain run at the same time.
@@ -139,7 +151,8 @@ impl Engine {
             .max_blocking_threads(1 << 15)
             .thread_stack_size(STACK_BYTES)
             .build();
-        let environment = environment(settings);
+        let spills = Arc::new(SpillFolder::new(scratch_folder(settings)));
+        let environment = environment_with(settings, spills.clone());
         let failure = match (&runtime, &environment) {
             (Err(error), _) => Some(Error::Context(error.to_string())),
             (_, Err(error)) => Some(Error::Context(error.strip_backtrace())),
@@ -162,6 +175,7 @@ impl Engine {
             job,
             inputs,
             joins,
+            spills,
             counters: Mutex::default(),
             cancel: watch::Sender::default(),
         }
@@ -275,6 +289,11 @@ impl Engine {
         self.cancel.send_replace(());
     }
 
+    pub fn canceller(&self) -> impl Fn() + Send + use<> {
+        let cancel = self.cancel.clone();
+        move || cancel.send_replace(())
+    }
+
     pub fn counters(&self) -> BTreeMap<String, u64> {
         self.counters.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -282,9 +301,12 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        // A plain drop of a runtime blocks, which is not allowed if asynchronous code drops the engine.
+        // A thread can be blocked on a pipe or a server, so only spill files are worth a wait. Blocking is
+        // not allowed if asynchronous code drops the engine.
+        let should_wait = self.spills.has_been_used() && Handle::try_current().is_err();
+        let timeout = if should_wait { SHUTDOWN_TIMEOUT } else { Duration::ZERO };
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            runtime.shutdown_timeout(timeout);
         }
     }
 }

@@ -8,7 +8,7 @@ use std::fs::{File, OpenOptions, metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
 use datafusion::error::Result;
@@ -19,11 +19,12 @@ use tokio_util::io::ReaderStream;
 
 const READ_BYTES: usize = 128 << 10;
 
-/// A temporary folder that is created when its first file is needed. The folder is removed once this value
-/// and all its files are dropped.
+/// A temporary folder that exists only while it has files, so that a process leaves none behind if it exits
+/// without dropping this value.
 pub struct SpillFolder {
     parent: PathBuf,
-    folder: Mutex<Option<Arc<TempDir>>>,
+    /// `None` until the first file is created.
+    folder: Mutex<Option<Weak<TempDir>>>,
 }
 
 impl SpillFolder {
@@ -32,13 +33,18 @@ impl SpillFolder {
         SpillFolder { parent, folder: Mutex::default() }
     }
 
+    pub fn has_been_used(&self) -> bool {
+        self.folder.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
     fn folder(&self) -> io::Result<Arc<TempDir>> {
         let mut folder = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(folder) = &*folder {
-            return Ok(folder.clone());
+        if let Some(folder) = folder.as_ref().and_then(Weak::upgrade) {
+            return Ok(folder);
         }
-        let new = Builder::new().prefix("quorate-spilled-").tempdir_in(&self.parent)?;
-        Ok(folder.insert(Arc::new(new)).clone())
+        let new = Arc::new(Builder::new().prefix("quorate-spilled-").tempdir_in(&self.parent)?);
+        *folder = Some(Arc::downgrade(&new));
+        Ok(new)
     }
 }
 

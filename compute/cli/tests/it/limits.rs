@@ -124,10 +124,10 @@ fn sorting_lines() {
 }
 
 /// Takes all memory for another operator, as the merge of a concurrent sort can.
-fn take_all_memory(cx: &Context, can_spill: bool) -> MemoryReservation {
+fn take_all_memory(cx: &Context, other: MemoryConsumer) -> MemoryReservation {
     let pool = &cx.session().runtime_env().memory_pool;
     let MemoryLimit::Finite(bytes) = pool.memory_limit() else { panic!("the pool has a limit") };
-    let reservation = MemoryConsumer::new("other").with_can_spill(can_spill).register(pool);
+    let reservation = other.register(pool);
     reservation.grow(bytes);
     reservation
 }
@@ -136,7 +136,7 @@ fn take_all_memory(cx: &Context, can_spill: bool) -> MemoryReservation {
 fn a_sort_merges_its_spill_files_while_others_hold_all_memory() {
     let scratch = folder(&[]);
     let cx = limited(scratch.path());
-    let _taken = take_all_memory(&cx, false);
+    let _taken = take_all_memory(&cx, MemoryConsumer::new("other"));
     let line = |number| (Random(number).below(u64::MAX), Text::from(format!("{number:4000}")));
     cx.parallelize(0..2_000).map(line).register("lines", &["key", "line"]).unwrap();
     let sorted = cx.sql::<(u64, Text)>("SELECT * FROM lines ORDER BY key").collect().unwrap();
@@ -147,18 +147,23 @@ fn a_sort_merges_its_spill_files_while_others_hold_all_memory() {
 #[test]
 fn a_sort_merges_its_batches_while_others_hold_all_memory() {
     let cx = Context::with(&Settings { partitions: 1, memory_bytes: MEMORY_BYTES, scratch: None });
-    let _taken = take_all_memory(&cx, true);
+    let _taken = take_all_memory(&cx, MemoryConsumer::new("other").with_can_spill(true));
     let query = "SELECT value % 1000 AS rest, value FROM generate_series(1, 100000) ORDER BY rest, value";
     let sorted = cx.sql::<(i64, i64)>(query).collect().unwrap();
     assert!(sorted.len() == 100_000 && sorted.is_sorted());
 }
 
+/// The writer cannot spill, and holds its whole output, which is more than a sort's workspace.
 #[test]
-fn a_small_cross_join_runs_while_others_hold_all_memory() {
+fn parquet_is_written_while_the_merge_of_a_sort_holds_all_memory() {
     let scratch = folder(&[]);
     let cx = limited(scratch.path());
-    let _taken = take_all_memory(&cx, false);
-    cx.parallelize(0..500u64).register("numbers", &["number"]).unwrap();
-    let pairs = cx.sql::<(u64, u64)>("SELECT a.number AS a, b.number AS b FROM numbers a, numbers b");
-    assert_eq!(pairs.count().unwrap(), 500 * 500);
+    let _taken = take_all_memory(&cx, MemoryConsumer::new("ExternalSorterMerge[0]"));
+    cx.parallelize(0..RECORDS / 4)
+        .map(|number| Random(number).below(u64::MAX))
+        .register("keys", &["key"])
+        .unwrap();
+    let file = below(&scratch, "keys.parquet");
+    cx.answer(&format!("COPY keys TO '{file}'")).unwrap();
+    assert_eq!(cx.parquet::<u64>(&file, &["key"]).count().unwrap(), RECORDS / 4);
 }
