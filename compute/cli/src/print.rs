@@ -1,6 +1,7 @@
 //! Answers to queries in the formats that users choose: on the screen, or in files.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -85,8 +86,8 @@ fn with_unique_names(schema: &SchemaRef) -> SchemaRef {
     Arc::new(Schema::new(fields))
 }
 
-/// Runs a query, and prints its answer to the standard output.
-pub fn print(cx: &Context, query: &str, format: Format) -> Result<(), Error> {
+/// Runs a query, and prints its answer to the standard output. Returns `Break` if that has been closed.
+pub fn print(cx: &Context, query: &str, format: Format) -> Result<ControlFlow<()>, Error> {
     if format == Format::Parquet && io::stdout().is_terminal() {
         return Err(Error::Engine("Parquet is not for a terminal: name an --output".into()));
     }
@@ -96,13 +97,14 @@ pub fn print(cx: &Context, query: &str, format: Format) -> Result<(), Error> {
     let (schema, rows) = answer?;
     if schema.fields().is_empty() && format == Format::Parquet {
         // A statement such as CREATE VIEW has no answer.
-        return Ok(());
+        return Ok(ControlFlow::Continue(()));
     }
     let mut writer = format.writer(&schema, Box::new(io::stdout()));
     match rows.iter().try_for_each(|rows| writer.write(rows)).and_then(|()| writer.finish()) {
+        Ok(()) => Ok(ControlFlow::Continue(())),
         // The reader, such as `head`, has closed the pipe.
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(0),
-        printed => printed.map_err(|error| Error::Engine(format!("cannot print the answer: {error}"))),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(ControlFlow::Break(())),
+        Err(error) => Err(Error::Engine(format!("cannot print the answer: {error}"))),
     }
 }
 

@@ -1,6 +1,7 @@
 //! `quorate-compute sql`: queries over files, topics and keys.
 
 use std::io::IsTerminal;
+use std::ops::ControlFlow;
 
 use clap::Args;
 use quorate_cluster::{Built, RunTarget};
@@ -59,15 +60,18 @@ impl Query {
         let cx = place.context(self.query.is_none())?;
         self.tables.register(&cx)?;
         let format = self.format.unwrap_or(Format::Table);
-        match &self.query {
-            Some(text) => split_statements(text)?.iter().try_for_each(|query| print(&cx, query, format))?,
-            None => prompt(&cx, format)?,
+        let Some(text) = &self.query else { return prompt(&cx, format) };
+        for query in split_statements(text)? {
+            if print(&cx, query, format)?.is_break() {
+                break;
+            }
         }
         Ok(())
     }
 }
 
-/// Answers queries until the input ends. Ctrl-C discards the current input, or cancels the running query.
+/// Answers queries until the input ends or the output is closed. Ctrl-C discards the current input, or
+/// cancels the running query.
 fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
     let failed = |error: ReadlineError| quorate_cluster::Error::new(error.to_string());
     let mut editor = DefaultEditor::new().map_err(failed)?;
@@ -88,15 +92,21 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
         if !is_over && !text.trim().is_empty() && !text.trim_end().ends_with(';') {
             continue;
         }
-        let answered = match split_statements(&text) {
+        let queries = match split_statements(&text) {
             // Probably a string literal is still open, so read another line.
             Err(_) if !is_over => continue,
             Err(error) => vec![Err(error)],
-            Ok(queries) => queries.iter().map(|query| print(cx, query, format)).collect(),
+            Ok(queries) => queries.into_iter().map(Ok).collect(),
         };
-        for error in answered.into_iter().filter_map(Result::err) {
-            eprintln!("{error}");
-            failures += 1;
+        for query in queries {
+            match query.and_then(|query| print(cx, query, format)) {
+                Ok(ControlFlow::Continue(())) => {}
+                Ok(ControlFlow::Break(())) => return Ok(()),
+                Err(error) => {
+                    eprintln!("{error}");
+                    failures += 1;
+                }
+            }
         }
         let _ = editor.add_history_entry(text.trim_end());
         text.clear();

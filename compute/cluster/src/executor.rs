@@ -28,6 +28,7 @@ use etcd_client::{Client, PutOptions};
 use quorate_dataset::Settings;
 use quorate_dataset::cluster::{configuration, environment};
 use quorate_dataset::datafusion::prelude::SessionContext;
+use quorate_filesystem::Scratch;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -41,7 +42,6 @@ use crate::jobs::Jobs;
 use crate::listen::Listen;
 use crate::record::{Address, EXECUTORS, SCHEDULER, build};
 use crate::run::{MESSAGE_BYTES, ballista};
-use crate::scratch::Scratch;
 use crate::secret::{FLAG, Secret};
 use crate::signals;
 use crate::store::{Access, Keys, Lease, follow};
@@ -71,6 +71,16 @@ pub struct Options {
 }
 
 impl Options {
+    /// Creates the folder for data between stages, and removes those that killed executors have left.
+    fn scratch_folder(&self) -> std::io::Result<Scratch> {
+        const PREFIX: &str = "quorate-executor-";
+        let parent = self.scratch.clone().unwrap_or_else(std::env::temp_dir);
+        for folder in Scratch::remove_abandoned(&parent, PREFIX) {
+            log::info!("removed {}, which a killed executor had left", folder.display());
+        }
+        Scratch::new(&parent, PREFIX)
+    }
+
     fn settings(&self) -> Settings {
         let default = Settings::default();
         Settings {
@@ -151,7 +161,7 @@ async fn serve_one(
     build: &str,
     lease: i64,
 ) -> Result<(), Error> {
-    let folder = Scratch::new(&options.scratch.clone().unwrap_or_else(std::env::temp_dir))?;
+    let folder = options.scratch_folder()?;
     let listener = options.listen.bind().await?;
     let port = listener.local_addr()?.port();
     // The id includes the lease, so that an executor that restarts on the same port counts as a new one: it

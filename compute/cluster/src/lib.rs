@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | client | `client` | writes a job into the store and follows it |
 //! | scheduler | `scheduler`, `driver`, `run` | is elected through the store, takes jobs from there, and makes their results visible |
-//! | executor | `executor`, `task`, `executor_service`, `scratch` | runs tasks for the scheduler that leads |
+//! | executor | `executor`, `task`, `executor_service` | runs tasks for the scheduler that leads |
 //!
 //! | module | content, shared by all three processes |
 //! |---|---|
@@ -40,7 +40,6 @@ mod reports;
 mod run;
 mod run_target;
 mod scheduler;
-mod scratch;
 mod secret;
 mod signals;
 mod store;

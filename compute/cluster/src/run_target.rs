@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::task::Poll;
 
 use clap::Args;
 use quorate_dataset::{Context, Settings};
@@ -50,7 +51,8 @@ pub struct RunTarget {
 
 impl RunTarget {
     /// Returns a local context whose actions are cancelled by Ctrl-C or SIGTERM. For the interactive SQL
-    /// prompt (`is_prompt`), only Ctrl-C cancels them, and SIGTERM ends the process.
+    /// prompt (`is_prompt`), only Ctrl-C cancels them, and SIGTERM ends the process. Dropping the context
+    /// [removes its temporary files](Context::remove_files_on_drop).
     pub fn context(&self, is_prompt: bool) -> Result<Context, Error> {
         if is_in_bucket(&self.scratch()) {
             return Err(Error::new(
@@ -63,17 +65,23 @@ impl RunTarget {
             memory_bytes: self.memory.map_or(default.memory_bytes, |mib| mib.saturating_mul(1 << 20)),
             scratch: self.scratch.clone(),
         });
+        cx.remove_files_on_drop();
         connect(&cx, &self.store);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let cancel = cx.canceller();
-        std::thread::spawn(move || {
+        let mut cancels = Box::pin(async move {
             loop {
-                runtime.block_on(async {
-                    if is_prompt { signals::interrupted().await } else { signals::ended().await }
-                });
+                if is_prompt {
+                    signals::interrupted().await
+                } else {
+                    signals::ended().await
+                }
                 cancel();
             }
         });
+        // The first poll installs the signal handlers, which must happen before an action creates files.
+        let _: Poll<()> = runtime.block_on(async { futures::poll!(&mut cancels) });
+        std::thread::spawn(move || runtime.block_on(cancels));
         Ok(cx)
     }
 
@@ -95,8 +103,8 @@ impl RunTarget {
                 eprintln!("{records} lines in {}", folder.display());
             }
             (None, Some(prefix)) => {
-                let scratch = tempfile::tempdir_in(self.scratch())?;
-                let folder = scratch.path().join("lines");
+                let scratch = cx.temporary_folder()?;
+                let folder = scratch.as_ref().join("lines");
                 let records = built.output.save(&folder)?;
                 self.put(&folder, prefix, built.is_escaped)?;
                 drop(progress);

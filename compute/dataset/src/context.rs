@@ -1,6 +1,8 @@
 //! [`Context`]: the entry point for creating datasets.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
@@ -9,6 +11,7 @@ use datafusion::common::ScalarValue;
 use datafusion::dataframe::DataFrame;
 use datafusion::prelude::SessionContext;
 use quorate_reader::{Form, Format, Layout, Options};
+use tempfile::TempDir;
 
 use crate::answer;
 use crate::dataset::Dataset;
@@ -288,6 +291,24 @@ impl Context {
     /// and its temporary files alive.
     pub fn canceller(&self) -> impl Fn() + Send + use<> {
         self.0.canceller()
+    }
+
+    /// Creates an empty folder among this context's temporary files. Dropping the result removes it.
+    ///
+    /// # Errors
+    /// Fails if the [scratch folder](Settings::scratch) cannot be written.
+    pub fn temporary_folder(&self) -> io::Result<impl AsRef<Path> + use<>> {
+        self.0.folder.create(|parent| TempDir::with_prefix_in("folder-", parent))
+    }
+
+    /// Arranges that all temporary files are removed once this context, its clones and its datasets have been
+    /// dropped. Call this if the program exits soon afterwards. Otherwise each file is removed by the task
+    /// that uses it, and the tasks of a cancelled or failed action may still be running at the exit.
+    ///
+    /// With this, a `DataFrame` or a [session](Context::session) that outlives the context cannot spill, and
+    /// cannot read its tables over pipes.
+    pub fn remove_files_on_drop(&self) {
+        self.0.remove_files_on_drop();
     }
 
     /// Returns DataFusion's own context, which gives access to all its features for tables.

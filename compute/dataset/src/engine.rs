@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::available_parallelism;
-use std::time::Duration;
 
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::TableProvider;
@@ -17,7 +17,7 @@ use datafusion::physical_plan::displayable;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::StreamExt;
 use futures::future::{Either, select};
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use crate::checked::Arithmetic;
@@ -33,17 +33,15 @@ use crate::source::external;
 use crate::source::inputs::Inputs;
 use crate::source::ordering::OrderedText;
 use crate::source::stores::Stores;
-use crate::spill::SpillFolder;
+use crate::spill::SpillFiles;
 use crate::stage::Threads;
 use crate::sum::sum;
+use crate::temporary::TemporaryFolder;
 use crate::warnings::Warnings;
 
 /// Planning recurses once for each nested query and chained operator, with large frames. This suffices for
 /// the limits of `source::nesting`. Only the part in use takes memory.
 const STACK_BYTES: usize = 128 << 20;
-
-/// How long a dropped engine waits for the tasks of a cancelled or failed action, which own spill files.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The resources that a dataset `Context` may use.
 #[derive(Clone, Debug)]
@@ -54,8 +52,8 @@ pub struct Settings {
     /// memory. Data beyond it spills to disk. The limit does not cover the record that is being processed, or
     /// the values of one key in steps that need them all at once, such as `group_by_key`.
     pub memory_bytes: usize,
-    /// An existing folder for data that does not fit into memory. The default is the system's temporary
-    /// folder.
+    /// An existing folder for data that does not fit into memory, and for copies of pipes. The default is the
+    /// system's temporary folder.
     pub scratch: Option<PathBuf>,
 }
 
@@ -100,19 +98,19 @@ pub fn configuration(settings: &Settings) -> SessionConfig {
 /// Returns the environment that tasks share: a memory pool, a folder for temporary
 /// files, and access to buckets.
 pub fn environment(settings: &Settings) -> Result<Arc<RuntimeEnv>, DataFusionError> {
-    environment_with(settings, Arc::new(SpillFolder::new(scratch_folder(settings))))
+    environment_with(settings, temporary_folder(settings))
 }
 
-fn scratch_folder(settings: &Settings) -> PathBuf {
-    settings.scratch.clone().unwrap_or_else(std::env::temp_dir)
+fn temporary_folder(settings: &Settings) -> Arc<TemporaryFolder> {
+    TemporaryFolder::new(settings.scratch.clone().unwrap_or_else(std::env::temp_dir))
 }
 
 fn environment_with(
     settings: &Settings,
-    spills: Arc<SpillFolder>,
+    folder: Arc<TemporaryFolder>,
 ) -> Result<Arc<RuntimeEnv>, DataFusionError> {
     let memory = Arc::new(Memory::new(settings.memory_bytes, merge_workspace_bytes(settings)));
-    let disk = DiskManagerBuilder::default().with_temp_file_factory(spills);
+    let disk = DiskManagerBuilder::default().with_temp_file_factory(Arc::new(SpillFiles(folder)));
     let builder = RuntimeEnvBuilder::new().with_object_store_registry(Arc::new(Stores::default()));
     builder.with_memory_pool(memory).with_disk_manager_builder(disk).build_arc()
 }
@@ -128,7 +126,8 @@ pub struct Engine {
     pub job: Job,
     pub inputs: Arc<Inputs>,
     joins: Arc<PlanJoins>,
-    spills: Arc<SpillFolder>,
+    pub folder: Arc<TemporaryFolder>,
+    removes_files_on_drop: AtomicBool,
     counters: Mutex<BTreeMap<String, u64>>,
     /// Sending on this channel cancels all running actions.
     cancel: watch::Sender<()>,
@@ -142,7 +141,8 @@ impl Engine {
         if let Some(cluster) = cluster {
             config = cluster.configure(config).with_extension(Arc::new(Remote(cluster)));
         }
-        let inputs = Arc::new(Inputs::new(scratch_folder(settings), warnings.clone()));
+        let folder = temporary_folder(settings);
+        let inputs = Arc::new(Inputs::new(folder.clone(), warnings.clone()));
         config = config.with_extension(inputs.clone());
         // Allow many blocking threads: each partition of each stage occupies one, and all stages of a long
         // chain run at the same time.
@@ -151,8 +151,7 @@ impl Engine {
             .max_blocking_threads(1 << 15)
             .thread_stack_size(STACK_BYTES)
             .build();
-        let spills = Arc::new(SpillFolder::new(scratch_folder(settings)));
-        let environment = environment_with(settings, spills.clone());
+        let environment = environment_with(settings, folder.clone());
         let failure = match (&runtime, &environment) {
             (Err(error), _) => Some(Error::Context(error.to_string())),
             (_, Err(error)) => Some(Error::Context(error.strip_backtrace())),
@@ -175,7 +174,8 @@ impl Engine {
             job,
             inputs,
             joins,
-            spills,
+            folder,
+            removes_files_on_drop: AtomicBool::new(false),
             counters: Mutex::default(),
             cancel: watch::Sender::default(),
         }
@@ -294,6 +294,10 @@ impl Engine {
         move || cancel.send_replace(())
     }
 
+    pub fn remove_files_on_drop(&self) {
+        self.removes_files_on_drop.store(true, Ordering::Relaxed);
+    }
+
     pub fn counters(&self) -> BTreeMap<String, u64> {
         self.counters.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -301,12 +305,13 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        // A thread can be blocked on a pipe or a server, so only spill files are worth a wait. Blocking is
-        // not allowed if asynchronous code drops the engine.
-        let should_wait = self.spills.has_been_used() && Handle::try_current().is_err();
-        let timeout = if should_wait { SHUTDOWN_TIMEOUT } else { Duration::ZERO };
+        // A plain drop of a runtime waits for its threads. That is not allowed if asynchronous code drops the
+        // engine, and a thread can be blocked on a pipe or a server.
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_timeout(timeout);
+            runtime.shutdown_background();
+        }
+        if *self.removes_files_on_drop.get_mut() {
+            self.folder.close();
         }
     }
 }

@@ -11,6 +11,7 @@
 //! | `blocking` | blocking calls, on one file or on many concurrently |
 //! | `disk` | matching patterns and publishing finished outputs, on a disk |
 //! | `s3` | the same in a bucket, and the S3 requests for it |
+//! | `scratch` | temporary folders on a disk, and the removal of those that killed processes have left |
 
 mod blocking;
 mod disk;
@@ -18,6 +19,7 @@ mod file;
 mod matches;
 mod names;
 mod s3;
+mod scratch;
 
 use std::fs;
 use std::io::{self, ErrorKind, Write};
@@ -28,6 +30,7 @@ pub use file::{File, NewFile, Purpose};
 pub use matches::{Match, Matches, below};
 pub use names::unique_name;
 pub use s3::{is_in_bucket, store};
+pub use scratch::Scratch;
 
 use crate::names::{exists_already, is_hidden};
 use crate::s3::Location;

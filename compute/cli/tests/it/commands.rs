@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::data::{below, folder, names};
@@ -120,40 +120,4 @@ fn a_signal_ends_everything() {
     assert_eq!(String::from_utf8(result.stderr).unwrap(), "quorate-compute: cancelled\n");
     assert!(!Path::new("/proc").join(command.trim()).exists());
     assert_eq!(names(folder.path()), ["in", "started"]);
-}
-
-/// Starts a query that sorts this many numbers with little memory.
-fn start_sort(scratch: &Path, numbers: u64) -> Child {
-    let query = format!("SELECT value FROM generate_series(1, {numbers}) ORDER BY value % 1000");
-    Command::new(env!("CARGO_BIN_EXE_quorate-compute"))
-        .args(["sql", &query, "--memory", "2", "--partitions", "2", "--format", "csv", "--scratch"])
-        .arg(scratch)
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap()
-}
-
-#[test]
-fn a_finished_query_leaves_no_spill_folder() {
-    let scratch = folder(&[]);
-    let modified = || scratch.path().metadata().unwrap().modified().unwrap();
-    let created = modified();
-    assert!(start_sort(scratch.path(), 300_000).wait().unwrap().success());
-    assert_ne!(modified(), created, "the query has not spilled");
-    assert_eq!(names(scratch.path()), [""; 0]);
-}
-
-#[test]
-fn a_cancelled_query_leaves_no_spill_files() {
-    let scratch = folder(&[]);
-    let mut program = start_sort(scratch.path(), 100_000_000);
-    let begun = Instant::now();
-    while names(scratch.path()).is_empty() {
-        assert!(begun.elapsed() < Duration::from_secs(60) && program.try_wait().unwrap().is_none());
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    assert!(Command::new("kill").arg(program.id().to_string()).status().unwrap().success());
-    assert_eq!(program.wait().unwrap().code(), Some(1));
-    assert_eq!(names(scratch.path()), [""; 0]);
 }

@@ -31,5 +31,6 @@ mod skip;
 mod sorting;
 mod streaming;
 mod tables;
+mod temporary;
 mod totals;
 mod values;

@@ -19,6 +19,7 @@ use tokio::task::spawn_blocking;
 
 use crate::error::{SchemaMismatch, unreadable};
 use crate::source::find::Files;
+use crate::temporary::{Temporary, TemporaryFolder};
 use crate::warnings::Warnings;
 
 /// The files of a table and their inferred layout. The method `complete` can replace the layout with one that
@@ -64,9 +65,9 @@ pub trait GrowingTable: Send + Sync {
 /// The state that a context keeps about its inputs. It is stored as an extension of DataFusion's session
 /// configuration.
 pub struct Inputs {
-    scratch: PathBuf,
+    folder: Arc<TemporaryFolder>,
     /// For each pipe, the path and the folder of a temporary copy, because a pipe can be read only once.
-    pipes: Mutex<BTreeMap<PathBuf, (PathBuf, TempDir)>>,
+    pipes: Mutex<BTreeMap<PathBuf, (PathBuf, Temporary<TempDir>)>>,
     /// The files and topics for which a sample was not enough to infer the column types.
     mismatched: Mutex<BTreeSet<PathBuf>>,
     tables: Mutex<Vec<Weak<FileLayouts>>>,
@@ -86,9 +87,9 @@ impl SampledRead {
 }
 
 impl Inputs {
-    pub fn new(scratch: PathBuf, warnings: Arc<Warnings>) -> Self {
+    pub fn new(folder: Arc<TemporaryFolder>, warnings: Arc<Warnings>) -> Self {
         Inputs {
-            scratch,
+            folder,
             pipes: Mutex::default(),
             mismatched: Mutex::default(),
             tables: Mutex::default(),
@@ -100,7 +101,9 @@ impl Inputs {
 
     pub fn of(context: &TaskContext) -> Arc<Self> {
         let inputs = context.session_config().get_extension::<Inputs>();
-        inputs.unwrap_or_else(|| Arc::new(Inputs::new(std::env::temp_dir(), Arc::default())))
+        inputs.unwrap_or_else(|| {
+            Arc::new(Inputs::new(TemporaryFolder::new(std::env::temp_dir()), Arc::default()))
+        })
     }
 
     /// Infers the layout of files from a sample. If sampling has already led to a wrong type for one of these
@@ -222,9 +225,15 @@ impl Inputs {
         if let Some((file, _)) = pipes.get(path) {
             return Ok(file.clone());
         }
-        let folder = tempfile::Builder::new().prefix("quorate-pipe-").tempdir_in(&self.scratch)?;
-        let file = folder.path().join(path.file_name().unwrap_or_default());
-        io::copy(&mut File::open(path)?, &mut File::create(&file)?)?;
+        // The copy keeps the pipe's name, whose extension may tell its format, so it needs a subfolder.
+        let name = path.file_name().unwrap_or_default();
+        let folder = self.folder.create(|parent| {
+            let folder = TempDir::with_prefix_in("pipe-", parent)?;
+            File::create(folder.path().join(name))?;
+            Ok(folder)
+        })?;
+        let file = folder.as_ref().join(name);
+        io::copy(&mut File::open(path)?, &mut File::options().write(true).open(&file)?)?;
         pipes.insert(path.to_owned(), (file.clone(), folder));
         Ok(file)
     }
