@@ -77,7 +77,7 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
     let mut editor = DefaultEditor::new().map_err(failed)?;
     let (mut text, mut failures) = (String::new(), 0);
     loop {
-        let is_over = match editor.readline(if text.is_empty() { "sql> " } else { "...> " }) {
+        let mut is_over = match editor.readline(if text.is_empty() { "sql> " } else { "...> " }) {
             Ok(line) => {
                 text = text + &line + "\n";
                 false
@@ -101,7 +101,10 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
         for query in queries {
             match query.and_then(|query| print(cx, query, format)) {
                 Ok(ControlFlow::Continue(())) => {}
-                Ok(ControlFlow::Break(())) => return Ok(()),
+                Ok(ControlFlow::Break(())) => {
+                    is_over = true;
+                    break;
+                }
                 Err(error) => {
                     eprintln!("{error}");
                     failures += 1;

@@ -1,12 +1,18 @@
 //! The memory limit that hash tables, sorts and persisted datasets share.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread::{self, ThreadId};
 
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::{
     FairSpillPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
 };
+
+/// How many times the memory of its sorter a merge in memory may take. It encodes the keys of all rows, and
+/// those of narrow rows are larger than the rows.
+const MERGE_EXPANSION: usize = 4;
 
 /// The kinds of consumers that the pool treats differently.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,6 +60,49 @@ struct Counts {
     sorts: usize,
     /// What all merges of runs hold.
     merging_bytes: usize,
+    sorters: Sorters,
+}
+
+/// The consumers that collect batches for a sort. While a sorter is registered, its merge works in memory and
+/// fails if it is refused. After that, the merge reads spill files, and reads fewer at once if it is refused.
+#[derive(Debug, Default)]
+struct Sorters {
+    /// The most that each sorter has held, by its id.
+    peak_bytes: HashMap<usize, usize>,
+    /// The id of each merge's sorter, by the id of the merge.
+    of_merges: HashMap<usize, usize>,
+    /// Sorters whose merge is not registered yet. DataFusion registers it next, on the same thread.
+    unpaired: HashMap<ThreadId, usize>,
+}
+
+impl Sorters {
+    fn register(&mut self, consumer: &MemoryConsumer) {
+        if consumer.name().starts_with("ExternalSorter[") {
+            self.peak_bytes.insert(consumer.id(), 0);
+            self.unpaired.insert(thread::current().id(), consumer.id());
+        } else if Kind::of(consumer) == Kind::MergeOfRuns
+            && let Some(sorter) = self.unpaired.remove(&thread::current().id())
+        {
+            self.of_merges.insert(consumer.id(), sorter);
+        }
+    }
+
+    fn unregister(&mut self, consumer: &MemoryConsumer) {
+        self.peak_bytes.remove(&consumer.id());
+        self.of_merges.remove(&consumer.id());
+    }
+
+    fn note_growth(&mut self, reservation: &MemoryReservation, additional: usize) {
+        if let Some(peak) = self.peak_bytes.get_mut(&reservation.consumer().id()) {
+            *peak = (*peak).max(reservation.size() + additional);
+        }
+    }
+
+    /// Returns what a merge may take for its sorter's batches, which is nothing once the sorter has ended.
+    fn allowance_bytes(&self, merge: &MemoryConsumer) -> usize {
+        let peak = self.of_merges.get(&merge.id()).and_then(|sorter| self.peak_bytes.get(sorter));
+        peak.map_or(0, |peak| peak.saturating_mul(MERGE_EXPANSION))
+    }
 }
 
 impl Counts {
@@ -93,7 +142,9 @@ impl Memory {
             // The merge takes over the batches that its sort was allowed to collect.
             Kind::MergeOfRuns => {
                 let sharers = counts.spillable.max(counts.sorts).max(1);
-                reservation.size() <= (self.bytes / sharers).max(self.workspace_bytes) || total <= self.bytes
+                let share = (self.bytes / sharers).max(self.workspace_bytes);
+                let allowance = counts.sorters.allowance_bytes(reservation.consumer());
+                reservation.size() <= share.max(allowance) || total <= self.bytes
             }
             // It holds only the few batches for its next output, which are already allocated.
             Kind::MergeOfPartitions => true,
@@ -109,14 +160,18 @@ impl MemoryPool for Memory {
 
     fn register(&self, consumer: &MemoryConsumer) {
         self.shared.register(consumer);
-        if let Some(count) = self.counts().consumers_like(consumer) {
+        let mut counts = self.counts();
+        counts.sorters.register(consumer);
+        if let Some(count) = counts.consumers_like(consumer) {
             *count += 1;
         }
     }
 
     fn unregister(&self, consumer: &MemoryConsumer) {
         self.shared.unregister(consumer);
-        if let Some(count) = self.counts().consumers_like(consumer) {
+        let mut counts = self.counts();
+        counts.sorters.unregister(consumer);
+        if let Some(count) = counts.consumers_like(consumer) {
             *count -= 1;
         }
     }
@@ -142,6 +197,7 @@ impl MemoryPool for Memory {
             result => result?,
         }
         counts.merging_bytes += merging_part(reservation, additional);
+        counts.sorters.note_growth(reservation, additional);
         Ok(())
     }
 

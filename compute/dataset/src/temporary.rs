@@ -58,10 +58,17 @@ impl TemporaryFolder {
         }
         let scratch = match &mut state.scratch {
             Some(scratch) => scratch,
-            none => none.insert(Scratch::new(&self.parent, &self.prefix)?),
+            none => none.insert(self.new_scratch()?),
         };
         let entry = create(scratch.path())?;
         Ok(Temporary { entry, _count: count })
+    }
+
+    fn new_scratch(&self) -> io::Result<Scratch> {
+        Scratch::new(&self.parent, &self.prefix).map_err(|error| {
+            let cause = format!("cannot write to the scratch folder {}: {error}", self.parent.display());
+            io::Error::new(error.kind(), cause)
+        })
     }
 
     /// Removes all entries, even those in use, and refuses new ones.

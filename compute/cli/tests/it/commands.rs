@@ -70,6 +70,23 @@ fn who_reads_the_answer_may_stop() {
 }
 
 #[test]
+fn a_closed_output_does_not_hide_an_earlier_failure() {
+    let mut program = Command::new(env!("CARGO_BIN_EXE_quorate-compute"))
+        .arg("sql")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    drop(program.stdout.take());
+    program.stdin.take().unwrap().write_all(b"SELECT early;\nSELECT 1;\nSELECT late;\n").unwrap();
+    let output = program.wait_with_output().unwrap();
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert!(errors.ends_with("quorate-compute: 1 of the queries failed\n"), "{errors}");
+    assert_eq!(output.status.code(), Some(1));
+}
+
+#[test]
 fn errors_are_one_line_and_an_exit_code() {
     let folder = folder(&[]);
     let output = compute(&["run", "word-count", &below(&folder, "*.txt")]);

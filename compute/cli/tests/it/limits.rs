@@ -167,3 +167,25 @@ fn parquet_is_written_while_the_merge_of_a_sort_holds_all_memory() {
     cx.answer(&format!("COPY keys TO '{file}'")).unwrap();
     assert_eq!(cx.parquet::<u64>(&file, &["key"]).count().unwrap(), RECORDS / 4);
 }
+
+/// The encoded keys take more memory than the rows.
+#[test]
+fn narrow_rows_are_sorted_by_several_keys_beyond_the_memory_limit() {
+    const ROWS: i64 = 400_000;
+    for (partitions, divisors) in [(1, &[1000][..]), (2, &[1000]), (1, &[7, 11, 13])] {
+        let cx = Context::with(&Settings { partitions, memory_bytes: 4 << 20, scratch: None });
+        let keys: String = divisors.iter().map(|divisor| format!("value % {divisor}, ")).collect();
+        let query = format!("SELECT value FROM generate_series(1, {ROWS}) ORDER BY {keys} value");
+        let mut expected = Vec::from_iter(1..=ROWS);
+        expected.sort_by_cached_key(|value| Vec::from_iter(divisors.iter().map(|divisor| value % divisor)));
+        assert!(cx.sql::<i64>(&query).collect().unwrap() == expected, "{query}");
+    }
+}
+
+#[test]
+fn a_sort_whose_keys_are_far_larger_than_its_rows_fails_at_the_memory_limit() {
+    let cx = Context::with(&Settings { partitions: 1, memory_bytes: 4 << 20, scratch: None });
+    let query = "SELECT value FROM generate_series(1, 400000) ORDER BY lpad(value::text, 300), value";
+    let error = cx.sql::<i64>(query).collect().unwrap_err().to_string();
+    assert!(error.contains("the memory limit is too low"), "{error}");
+}

@@ -135,3 +135,12 @@ fn a_session_that_outlives_its_context_spills_unless_the_files_are_removed_on_dr
     let error = sort_after_dropping(cx).unwrap_err().to_string();
     assert!(error.contains("the context has been closed"), "{error}");
 }
+
+#[test]
+fn the_error_names_a_missing_scratch_folder() {
+    let parent = folder(&[]);
+    let missing = parent.path().join("missing");
+    let cx = Context::with(&Settings { scratch: Some(missing.clone()), ..Settings::default() });
+    let error = cx.temporary_folder().map(drop).unwrap_err().to_string();
+    assert!(error.contains(&format!("the scratch folder {}: No such file", missing.display())), "{error}");
+}
