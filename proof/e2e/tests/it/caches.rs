@@ -2,6 +2,7 @@
 
 mod backups;
 mod commands;
+mod departures;
 mod dev;
 mod failures;
 mod limits;

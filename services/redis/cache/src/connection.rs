@@ -16,7 +16,8 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes, BytesMut};
 use quorate_commands::{
-    Answer, ClientId, LocalCall, Reason, Response, SessionUpdate, is_repeatable, may_block, may_remove,
+    Answer, ClientId, LocalCall, Reason, Response, SessionUpdate, has_only_reads, is_repeatable, may_block,
+    may_remove,
 };
 use quorate_resp::{Framer, Reply};
 
@@ -166,6 +167,11 @@ impl Connection {
     /// Returns true if all whole requests have been answered, as of the last poll.
     pub fn is_idle(&self) -> bool {
         self.requests.is_empty() && !self.is_calling
+    }
+
+    /// Returns true if requests wait for their answers, and all of them, sent or buffered, only read.
+    pub fn awaits_only_reads(&self) -> bool {
+        !self.requests.is_empty() && has_only_reads(&self.requests) && has_only_reads(self.framer.peek())
     }
 
     /// Returns the member to which the connection is attached.

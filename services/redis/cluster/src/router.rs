@@ -15,7 +15,7 @@ use core::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use quorate_cache::{Connection, Request, Step};
-use quorate_commands::{Answer, ClientId, Identity, LocalCall, Origin, new_session};
+use quorate_commands::{Answer, ClientId, Identity, LocalCall, Origin, has_only_reads, new_session};
 use quorate_resp::Framer;
 
 use crate::frames::error;
@@ -198,6 +198,10 @@ impl Router {
         self.has_input_ended = true;
     }
 
+    pub fn has_input_ended(&self) -> bool {
+        self.has_input_ended
+    }
+
     pub fn output(&self) -> &VecDeque<Bytes> {
         &self.output.chunks
     }
@@ -254,6 +258,13 @@ impl Router {
             && self.round.jobs.is_empty()
             && self.retry.is_none()
             && self.unshared.is_none()
+    }
+
+    /// Returns true if requests wait for their answers, and all of them, sent or buffered, only read.
+    pub fn awaits_only_reads(&self) -> bool {
+        let Some(job) = self.round.jobs.get(self.round.head) else { return false };
+        let planned = self.round.parts[job.parts.start..].iter().map(|part| &part.request[..]);
+        planned.chain([&self.requests[..], self.framer.peek()]).all(has_only_reads)
     }
 
     pub fn set_topology(&mut self, topology: Arc<Topology>) {

@@ -58,7 +58,7 @@ pub use interpreter::{
     Abort, Caller, FUNCTION_FLAGS, Function, Interpreter, Loaded, ScriptId, is_function_name,
 };
 pub use quorate_data::database::Counters;
-pub use registry::{commands, is_repeatable, keys_of, may_block, may_remove};
+pub use registry::{commands, has_only_reads, is_repeatable, keys_of, may_block, may_remove};
 pub use server::REDIS_VERSION;
 pub use session::identity::{Identity, Unconfirmed, resubscriptions};
 pub use session::{Origin, new_session, updated_user};

@@ -191,6 +191,17 @@ pub fn is_repeatable(mut requests: &[u8]) -> bool {
     true
 }
 
+/// Returns true if `input` has only whole requests that are [repeatable](is_repeatable), such as reads.
+/// Inline requests are not examined, so the result is false for them.
+pub fn has_only_reads(input: &[u8]) -> bool {
+    let mut args = Vec::new();
+    let mut rest = input;
+    while let Some(later) = split_request(rest, &mut args) {
+        rest = later;
+    }
+    rest.is_empty() && is_repeatable(input)
+}
+
 /// Returns true if these requests may remove data, so that their replies may hold the only copy.
 /// `session` is the encoded session before them, which may have an open transaction.
 pub fn may_remove(mut session: &[u8], mut requests: &[u8]) -> bool {

@@ -36,21 +36,18 @@ struct Served<E> {
     session: E,
     client: Client,
     bulk: BulkWrites,
-    /// Keeps a client that has logged in from being evicted, however long it is idle.
+    /// The client has logged in.
+    is_known: bool,
+    /// Keeps a known client from being evicted, however long it is idle, until it is presumed gone.
     login: Option<Busy>,
     /// The time by which the client must read more of its output.
     deadline_ms: Option<u64>,
+    /// Once the input has ended: the time at which the client is presumed gone, unless its requests progress.
+    departure_ms: Option<u64>,
 }
 
 pub async fn serve(socket: Socket, session: impl Endpoint, client: Client) -> io::Result<()> {
-    let mut served = Served {
-        socket: socket.adopt()?,
-        session,
-        client,
-        bulk: BulkWrites::default(),
-        login: None,
-        deadline_ms: None,
-    };
+    let mut served = Served::new(socket, session, client)?;
     poll_fn(|context| served.poll(context)).await?;
     drop(served.session);
     let linger = async {
@@ -62,6 +59,19 @@ pub async fn serve(socket: Socket, session: impl Endpoint, client: Client) -> io
 }
 
 impl<E: Endpoint> Served<E> {
+    fn new(socket: Socket, session: E, client: Client) -> io::Result<Self> {
+        Ok(Served {
+            socket: socket.adopt()?,
+            session,
+            client,
+            bulk: BulkWrites::default(),
+            is_known: false,
+            login: None,
+            deadline_ms: None,
+            departure_ms: None,
+        })
+    }
+
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         for _ in 0..ROUNDS {
             let awaits_input = self.session.wants_input() && self.read(context)?.is_pending();
@@ -72,6 +82,10 @@ impl<E: Endpoint> Served<E> {
             // TLS has a buffer of its own.
             let is_flushed = Pin::new(&mut self.socket).poll_flush(context)?.is_ready();
             self.session.charge(has_written);
+            let has_progressed = had_output || !is_flushed || progress == Progress::Sent;
+            if self.session.has_input_ended() && (has_progressed || self.departure_ms.is_none()) {
+                self.postpone_departure();
+            }
             let until_ms = match progress {
                 Progress::Aborted => return Poll::Ready(Err(ErrorKind::ConnectionAborted.into())),
                 Progress::Closed if !had_output && is_flushed => return Poll::Ready(Ok(())),
@@ -79,7 +93,7 @@ impl<E: Endpoint> Served<E> {
                 Progress::Waiting(until_ms) if E::HAS_WRITE_TIMEOUT && had_output && !has_written => {
                     Some(self.write_deadline_ms()?.min(until_ms.unwrap_or(u64::MAX)))
                 }
-                Progress::Waiting(until_ms) => until_ms,
+                Progress::Waiting(until_ms) => until_ms.into_iter().chain(self.check_departure()?).min(),
                 Progress::Sent => continue,
             };
             if !has_written
@@ -130,10 +144,30 @@ impl<E: Endpoint> Served<E> {
 
     fn update_standing(&mut self) {
         let is_known = self.session.is_authenticated();
-        if is_known != self.login.is_some() {
+        if std::mem::replace(&mut self.is_known, is_known) != is_known {
             self.login = is_known.then(|| self.client.begin_request());
             self.client.set_standing(if is_known { Standing::Known } else { Standing::Stranger });
         }
+    }
+
+    fn postpone_departure(&mut self) {
+        self.departure_ms = Some(monotonic_ms() + self.client.timeouts().contended_known.as_millis() as u64);
+        if self.is_known && self.login.is_none() {
+            self.login = Some(self.client.begin_request());
+        }
+    }
+
+    /// Gives up a client that is presumed gone, or else returns when to check again.
+    ///
+    /// A client that has closed its socket looks like one that has half-closed it and waits for its answers.
+    /// If clients time out and reconnect while the cache is overloaded, their old connections would pile up.
+    /// So one that waits only for reads is closed. One with writes stays, but a full port may evict it.
+    fn check_departure(&mut self) -> io::Result<Option<u64>> {
+        if self.departure_ms.is_none_or(|at_ms| monotonic_ms() < at_ms) {
+            return Ok(self.departure_ms);
+        }
+        self.login = None;
+        if self.session.awaits_only_reads() { Err(ErrorKind::TimedOut.into()) } else { Ok(None) }
     }
 
     fn write_deadline_ms(&mut self) -> io::Result<u64> {
@@ -145,62 +179,4 @@ impl<E: Endpoint> Served<E> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::VecDeque;
-
-    use bytes::{Bytes, BytesMut};
-    use quorate_budget::Timeouts;
-
-    use super::*;
-
-    /// An open session whose output never ends.
-    struct Endless(VecDeque<Bytes>);
-
-    impl Endpoint for Endless {
-        const HAS_WRITE_TIMEOUT: bool = true;
-
-        fn input(&mut self) -> &mut BytesMut {
-            unreachable!("no input is wanted")
-        }
-
-        fn wants_input(&self) -> bool {
-            false
-        }
-
-        fn end_input(&mut self) {}
-
-        fn advance(&mut self) -> Progress {
-            Progress::Waiting(None)
-        }
-
-        fn output(&self) -> &VecDeque<Bytes> {
-            &self.0
-        }
-
-        fn on_written(&mut self, _: usize) {}
-
-        fn charge(&mut self, _: bool) {}
-
-        fn park(&mut self, until_ms: Option<u64>, _: &mut Context<'_>) -> bool {
-            assert!(until_ms.is_some(), "the connection waits without a deadline");
-            false
-        }
-
-        fn is_authenticated(&self) -> bool {
-            true
-        }
-
-        fn is_idle(&self) -> bool {
-            true
-        }
-    }
-
-    #[tokio::test]
-    async fn a_client_that_does_not_read_times_out() {
-        let (socket, _peer) = tokio::net::UnixStream::pair().unwrap();
-        let client = Client::new(Timeouts { stall: Duration::from_millis(10), ..Timeouts::default() });
-        let session = Endless(VecDeque::from([Bytes::from_static(&[0; 4096])]));
-        let ended = serve(Socket::Unix(socket), session, client).await;
-        assert_eq!(ended.unwrap_err().kind(), ErrorKind::TimedOut);
-    }
-}
+mod tests;

@@ -16,6 +16,8 @@ pub trait Endpoint {
     fn wants_input(&self) -> bool;
     /// Makes the endpoint answer the requests that it has, and then close.
     fn end_input(&mut self);
+    /// Returns true if no more input will be read.
+    fn has_input_ended(&self) -> bool;
     fn advance(&mut self) -> Progress;
     fn output(&self) -> &VecDeque<Bytes>;
     fn on_written(&mut self, count: usize);
@@ -26,6 +28,8 @@ pub trait Endpoint {
     fn is_authenticated(&self) -> bool;
     /// Returns true if all whole requests have been answered.
     fn is_idle(&self) -> bool;
+    /// Returns true if requests wait for their answers, and all of them, sent or buffered, only read.
+    fn awaits_only_reads(&self) -> bool;
 }
 
 impl Endpoint for Session {
@@ -39,6 +43,10 @@ impl Endpoint for Session {
 
     fn end_input(&mut self) {
         self.has_input_ended = true;
+    }
+
+    fn has_input_ended(&self) -> bool {
+        self.has_input_ended
     }
 
     fn advance(&mut self) -> Progress {
@@ -67,5 +75,9 @@ impl Endpoint for Session {
 
     fn is_idle(&self) -> bool {
         self.connection.is_idle()
+    }
+
+    fn awaits_only_reads(&self) -> bool {
+        self.connection.awaits_only_reads()
     }
 }

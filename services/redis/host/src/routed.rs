@@ -209,6 +209,10 @@ impl Endpoint for Routed {
         self.router.end_input();
     }
 
+    fn has_input_ended(&self) -> bool {
+        self.router.has_input_ended()
+    }
+
     fn advance(&mut self) -> Progress {
         let now_ms = monotonic_ms();
         self.take_mail(now_ms);
@@ -270,6 +274,10 @@ impl Endpoint for Routed {
 
     fn is_idle(&self) -> bool {
         self.router.is_idle()
+    }
+
+    fn awaits_only_reads(&self) -> bool {
+        self.router.awaits_only_reads()
     }
 }
 

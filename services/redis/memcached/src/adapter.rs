@@ -137,9 +137,14 @@ impl Adapter {
         matches!(self.state, State::Closed)
     }
 
+    /// Returns true if no whole request waits for its translation, as of the last one.
+    pub fn has_translated_all(&self) -> bool {
+        self.is_exhausted || self.is_closed()
+    }
+
     /// Returns true if all whole requests have been answered, as of the last translation.
     pub fn is_idle(&self) -> bool {
-        self.pending.is_empty() && (self.is_exhausted || self.is_closed())
+        self.pending.is_empty() && self.has_translated_all()
     }
 
     /// Returns the size of the buffers.

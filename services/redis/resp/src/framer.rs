@@ -76,6 +76,11 @@ impl Framer {
         self.input.len()
     }
 
+    /// Returns the input that is not yet part of a batch.
+    pub fn peek(&self) -> &[u8] {
+        &self.input
+    }
+
     /// Removes some whole requests from the input, and returns them in canonical form. The result is empty if
     /// no request is complete.
     ///

@@ -7,7 +7,7 @@ use quorate_harness::{TIMEOUT, wait_until};
 
 use super::{json, setup, start};
 
-fn connect(port: u16) -> TcpStream {
+pub(super) fn connect(port: u16) -> TcpStream {
     wait_until!(TcpStream::connect(("127.0.0.1", port)).is_ok(), TIMEOUT, "the port is closed");
     let socket = TcpStream::connect(("127.0.0.1", port)).expect("the port is open");
     socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");

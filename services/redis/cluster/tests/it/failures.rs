@@ -153,3 +153,22 @@ fn pipelines_keep_their_order_while_slots_move() {
         assert_eq!(world.ask(1, ""), expected.join("; "), "seed {seed}");
     }
 }
+
+#[test]
+fn a_write_is_noticed_wherever_it_waits_behind_reads() {
+    let awaits_only_reads = |pieces: &[&str]| {
+        let mut world = World::new(true);
+        (0..3).for_each(|shard| world.set_leader(shard, None));
+        for requests in pieces {
+            world.send(1, requests);
+            world.settle();
+        }
+        world.routers[1].awaits_only_reads()
+    };
+    let [get, set] = ["*2\r\n$3\r\nGET\r\n$1\r\nc\r", "*3\r\n$3\r\nSET\r\n$1\r\nc\r\n$1\r\n1\r"];
+    assert!(awaits_only_reads(&["GET a; GET b", get]) && !awaits_only_reads(&["GET a; GET b", set]));
+    // The router's own check of the login is a read that precedes the first request.
+    for pieces in [&[][..], &["SET a 1"], &["GET a; LPOP b"], &["GET a", "SET b 1"], &["HELLO; SET a 1"]] {
+        assert!(!awaits_only_reads(pieces), "{pieces:?}");
+    }
+}

@@ -165,6 +165,10 @@ impl Endpoint for Connection {
         self.draining = None;
     }
 
+    fn has_input_ended(&self) -> bool {
+        self.draining.is_none() || self.adapter.is_closed()
+    }
+
     fn advance(&mut self) -> Progress {
         self.draining.take_if(|draining| draining.try_recv() != Err(TryRecvError::Empty));
         self.check_user();
@@ -216,6 +220,10 @@ impl Endpoint for Connection {
 
     fn is_idle(&self) -> bool {
         self.adapter.is_idle()
+    }
+
+    fn awaits_only_reads(&self) -> bool {
+        self.adapter.has_translated_all() && self.routed.awaits_only_reads()
     }
 }
 
