@@ -46,7 +46,9 @@ impl Trimming {
         }
         self.least_bytes = self.least_bytes.min(bytes);
         let growth = bytes - self.least_bytes;
-        bytes > self.limit / 4 * 3 && (growth > self.limit / 8 || now_ms - self.trimmed_ms > REPEAT_MS)
+        // Beyond its limit, a process has little room left for memory that is free.
+        let max_growth = self.limit / if bytes > self.limit { 32 } else { 8 };
+        bytes > self.limit / 4 * 3 && (growth > max_growth || now_ms - self.trimmed_ms > REPEAT_MS)
             || growth > QUIET_GROWTH_BYTES && now_ms - self.busy_ms >= QUIET_MS
     }
 
@@ -115,5 +117,11 @@ mod tests {
         assert!(trims(|second| (10 * second, 50)).is_empty());
         assert_eq!(trims(|second| (10 * second.min(20), if second <= 20 { 50 } else { 1 })), [32]);
         assert_eq!(trims(|_| (800, 50)), [1, 12, 23, 34]);
+    }
+
+    #[test]
+    fn a_growing_process_is_trimmed_sooner_beyond_its_limit() {
+        assert_eq!(trims(|second| (760 + 20 * second.min(11), 50))[..2], [1, 8]);
+        assert_eq!(trims(|second| (1_000 + 20 * second, 50))[..3], [1, 3, 5]);
     }
 }
