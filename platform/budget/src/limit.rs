@@ -49,9 +49,10 @@ impl MemoryLimit {
         self.0 / 3
     }
 
-    /// Returns the default of `--index-memory`.
+    /// Returns the default of `--index-memory`. An index stays full once it has grown, so it must leave room
+    /// for a time when all other services are busy.
     pub fn index_bytes(self) -> u64 {
-        self.0 / 2
+        self.0 / 3
     }
 
     /// Returns the default of `--max-connections`: an eighth of the limit, at 32 KiB for an idle connection.

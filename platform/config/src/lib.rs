@@ -134,7 +134,7 @@ pub struct Config {
     /// The bytes of memory that all caches on this member may use together. `None` selects a third of the
     /// memory limit.
     pub cache_memory: Option<u64>,
-    /// The same for the indexes of all groups. `None` selects half of the memory limit.
+    /// The same for the indexes of all groups. `None` selects a third of the memory limit.
     pub index_memory: Option<u64>,
     /// The most connections of each protocol. 0 derives the number from the memory limit.
     pub max_connections: usize,

@@ -105,7 +105,7 @@ const TABLE: &[Flag] = &[
         "index-memory",
         Text,
         "",
-        "memory for the names of all keys and objects, such as 4GB [default: half of --memory-limit]",
+        "memory for the names of all keys and objects, such as 4GB [default: a third of --memory-limit]",
     ),
     honoured(
         "cache-memory",
