@@ -264,7 +264,8 @@ impl Router {
     pub fn awaits_only_reads(&self) -> bool {
         let Some(job) = self.round.jobs.get(self.round.head) else { return false };
         let planned = self.round.parts[job.parts.start..].iter().map(|part| &part.request[..]);
-        planned.chain([&self.requests[..], self.framer.peek()]).all(has_only_reads)
+        let retried = self.retry.as_ref().and_then(|retry| retry.request.as_deref());
+        planned.chain(retried).chain([&self.requests[..], self.framer.peek()]).all(has_only_reads)
     }
 
     pub fn set_topology(&mut self, topology: Arc<Topology>) {
