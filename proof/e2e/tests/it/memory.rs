@@ -231,6 +231,12 @@ fn findings(cluster: &Cluster) -> String {
     String::from_utf8_lossy(&cluster.run(&[0], &["status"]).stderr).into_owned()
 }
 
+#[test]
+fn indexes_get_a_third_of_the_memory_by_default() {
+    let (cluster, _) = start(1);
+    assert_eq!(metric(&cluster, 0, "limit", "index_bytes"), LIMIT_BYTES / 3);
+}
+
 #[tokio::test]
 async fn ever_new_keys_stop_only_their_keyspace_and_only_until_it_is_compacted() {
     let cluster = Cluster::start(setup(1).flag("--index-memory=4MiB"));

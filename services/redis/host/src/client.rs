@@ -6,13 +6,13 @@
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::BufMut;
 use quorate_budget::{BulkWrites, Busy, Client, Standing};
 use quorate_node::ports::socket::Socket;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
 
 use crate::endpoint::Endpoint;
 use crate::session::Progress;
@@ -42,7 +42,7 @@ struct Served<E> {
     login: Option<Busy>,
     /// The time by which the client must read more of its output.
     deadline_ms: Option<u64>,
-    /// Once the input has ended: the time at which the client is presumed gone, unless its requests progress.
+    /// While the input has ended or pauses: when to check whether the client is gone. Progress postpones it.
     departure_ms: Option<u64>,
 }
 
@@ -83,7 +83,9 @@ impl<E: Endpoint> Served<E> {
             let is_flushed = Pin::new(&mut self.socket).poll_flush(context)?.is_ready();
             self.session.charge(has_written);
             let has_progressed = had_output || !is_flushed || progress == Progress::Sent;
-            if self.session.has_input_ended() && (has_progressed || self.departure_ms.is_none()) {
+            if self.session.wants_input() {
+                self.departure_ms = None;
+            } else if has_progressed || self.departure_ms.is_none() {
                 self.postpone_departure();
             }
             let until_ms = match progress {
@@ -93,7 +95,9 @@ impl<E: Endpoint> Served<E> {
                 Progress::Waiting(until_ms) if E::HAS_WRITE_TIMEOUT && had_output && !has_written => {
                     Some(self.write_deadline_ms()?.min(until_ms.unwrap_or(u64::MAX)))
                 }
-                Progress::Waiting(until_ms) => until_ms.into_iter().chain(self.check_departure()?).min(),
+                Progress::Waiting(until_ms) => {
+                    until_ms.into_iter().chain(self.check_departure(context)?).min()
+                }
                 Progress::Sent => continue,
             };
             if !has_written
@@ -162,12 +166,27 @@ impl<E: Endpoint> Served<E> {
     /// A client that has closed its socket looks like one that has half-closed it and waits for its answers.
     /// If clients time out and reconnect while the cache is overloaded, their old connections would pile up.
     /// So one that waits only for reads is closed. One with writes stays, but a full port may evict it.
-    fn check_departure(&mut self) -> io::Result<Option<u64>> {
+    fn check_departure(&mut self, context: &mut Context<'_>) -> io::Result<Option<u64>> {
         if self.departure_ms.is_none_or(|at_ms| monotonic_ms() < at_ms) {
             return Ok(self.departure_ms);
         }
-        self.login = None;
-        if self.session.awaits_only_reads() { Err(ErrorKind::TimedOut.into()) } else { Ok(None) }
+        if self.session.has_input_ended() {
+            self.login = None;
+            return if self.session.awaits_only_reads() { Err(ErrorKind::TimedOut.into()) } else { Ok(None) };
+        }
+        // The input of an idle session pauses for a quota, which a half-close must not lift.
+        if self.session.is_idle() || !has_hung_up(&self.socket) {
+            self.postpone_departure();
+            return Ok(self.departure_ms);
+        }
+        // The unread input may have writes. The kernel holds all of it, so its receive buffer is the bound.
+        while !self.session.has_input_ended() {
+            if self.read(context)?.is_pending() {
+                return Ok(None);
+            }
+        }
+        // This time has passed, so the check is repeated as soon as the session has seen the input.
+        Ok(self.departure_ms)
     }
 
     fn write_deadline_ms(&mut self) -> io::Result<u64> {
@@ -176,6 +195,18 @@ impl<E: Endpoint> Served<E> {
             *self.deadline_ms.get_or_insert(now_ms + self.client.timeouts().stall.as_millis() as u64);
         if now_ms < deadline_ms { Ok(deadline_ms) } else { Err(ErrorKind::TimedOut.into()) }
     }
+}
+
+/// Returns true if the client has closed or half-closed its socket, even if input before that is unread.
+fn has_hung_up(socket: &Socket) -> bool {
+    let context = &mut Context::from_waker(Waker::noop());
+    let readiness = match socket {
+        Socket::Tcp(stream) => pin!(stream.ready(Interest::READABLE)).poll(context),
+        Socket::Unix(stream) => pin!(stream.ready(Interest::READABLE)).poll(context),
+        Socket::Tls(stream) => return has_hung_up(stream.get_ref().0),
+        Socket::Gone => return true,
+    };
+    matches!(readiness, Poll::Ready(Ok(ready)) if ready.is_read_closed())
 }
 
 #[cfg(test)]

@@ -138,8 +138,26 @@ impl Adapter {
     }
 
     /// Returns true if no whole request waits for its translation, as of the last one.
-    pub fn has_translated_all(&self) -> bool {
+    fn has_translated_all(&self) -> bool {
         self.is_exhausted || self.is_closed()
+    }
+
+    /// Returns true if all requests that wait for their translation only read.
+    pub fn holds_only_reads(&self) -> bool {
+        let is_read = |line: &[u8]| {
+            let Some(line) = line.strip_suffix(b"\n") else { return false };
+            match Request::parse(line.strip_suffix(b"\r").unwrap_or(line)).command {
+                Ok(Command::Item(operation)) => operation.is_read(),
+                command => matches!(command, Ok(Command::Constant(_) | Command::Quit)),
+            }
+        };
+        match self.state {
+            _ if self.has_translated_all() => true,
+            State::Line(_) | State::SkipBytes(0) | State::Keys { is_read: true, .. } => {
+                self.input.split_inclusive(|byte| *byte == b'\n').all(is_read)
+            }
+            _ => false,
+        }
     }
 
     /// Returns true if all whole requests have been answered, as of the last translation.

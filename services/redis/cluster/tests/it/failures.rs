@@ -172,3 +172,20 @@ fn a_write_is_noticed_wherever_it_waits_behind_reads() {
         assert!(!awaits_only_reads(pieces), "{pieces:?}");
     }
 }
+
+#[test]
+fn a_write_is_noticed_while_its_retry_waits_behind_the_routers_own_read() {
+    let mut world = World::new(true);
+    world.migrate(2, 1);
+    world.set_leader(2, None);
+    world.ask(1, "HELLO 3; CLIENT TRACKING ON BCAST");
+    world.migrate(0, 1);
+    world.ask(1, "FLUSHALL");
+    // A client that tracks prefixes attaches to each shard that gets a leader.
+    world.stalled.insert(2);
+    world.set_leader(2, Some(3));
+    world.settle();
+    assert!(!world.routers[1].is_idle() && !world.routers[1].awaits_only_reads());
+    world.stalled.clear();
+    assert!(world.ask(1, "").contains("OK"));
+}

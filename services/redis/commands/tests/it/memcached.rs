@@ -176,6 +176,26 @@ fn a_long_get_is_translated_in_parts() {
 }
 
 #[test]
+fn a_write_is_noticed_behind_reads_that_wait_for_their_translation() {
+    let holds_only_reads = |input: String| {
+        let mut adapter = Adapter::new(false);
+        adapter.input().extend_from_slice(input.replace('|', "\r\n").as_bytes());
+        adapter.translate();
+        adapter.holds_only_reads()
+    };
+    let keys = " k".repeat(5_000);
+    for reads in ["get k|".repeat(5_000), "mg k v|".repeat(5_000), format!("get{keys}|")] {
+        for rest in ["", "gets a b|", "mn|quit|"] {
+            assert!(holds_only_reads(reads.clone() + rest), "{rest}");
+        }
+        for rest in ["set a 0 0 5|get a|", "gat 9 a|", "mg a T9|", "delete a|get a|", "flush_all|", "get"] {
+            assert!(!holds_only_reads(reads.clone() + rest), "{rest}");
+        }
+    }
+    assert!(!holds_only_reads(format!("gat 9{keys}|")));
+}
+
+#[test]
 fn items_keep_their_encoding() {
     let mut port = Port::new(Driver::new());
     port.ask("flush_all|flush_all 1|set k 7 0 1|x|md k I|mg k h|");

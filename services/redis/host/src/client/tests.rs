@@ -19,6 +19,8 @@ const LONG: Duration = Duration::from_secs(60);
 struct Stuck {
     input: BytesMut,
     has_input_ended: bool,
+    is_paused: bool,
+    is_idle: bool,
     output: VecDeque<Bytes>,
     awaits_only_reads: bool,
     /// Makes the next step report progress.
@@ -34,7 +36,7 @@ impl Endpoint for Stuck {
     }
 
     fn wants_input(&self) -> bool {
-        !self.has_input_ended
+        !self.has_input_ended && !self.is_paused
     }
 
     fn end_input(&mut self) {
@@ -66,7 +68,7 @@ impl Endpoint for Stuck {
     }
 
     fn is_idle(&self) -> bool {
-        false
+        self.is_idle
     }
 
     fn awaits_only_reads(&self) -> bool {
@@ -104,6 +106,31 @@ async fn a_waiting_read_is_dropped_only_after_its_client_has_left() {
     assert!(timeout(10 * SHORT, &mut served).await.is_err());
     drop(peer);
     assert_eq!(await_error(served).await, ErrorKind::TimedOut);
+}
+
+#[tokio::test]
+async fn a_departure_is_noticed_behind_unread_input() {
+    let (socket, mut peer) = UnixStream::pair().unwrap();
+    let session = Stuck { is_paused: true, awaits_only_reads: true, ..Stuck::default() };
+    let mut served = Served::new(Socket::Unix(socket), session, Client::new(timeouts())).unwrap();
+    let input = [b'x'; 2 * BUFFER_BYTES];
+    peer.write_all(&input).await.unwrap();
+    assert!(timeout(10 * SHORT, poll_fn(|context| served.poll(context))).await.is_err());
+    assert!(served.session.input.is_empty(), "the pause is lifted for a client that stays");
+    drop(peer);
+    assert_eq!(await_error(poll_fn(|context| served.poll(context))).await, ErrorKind::TimedOut);
+    assert_eq!(served.session.input, &input[..]);
+}
+
+#[tokio::test]
+async fn a_half_close_does_not_lift_the_pause_of_an_idle_session() {
+    let (socket, mut peer) = UnixStream::pair().unwrap();
+    let session = Stuck { is_paused: true, is_idle: true, ..Stuck::default() };
+    let mut served = Served::new(Socket::Unix(socket), session, Client::new(timeouts())).unwrap();
+    peer.write_all(b"PING\r\n").await.unwrap();
+    peer.shutdown().await.unwrap();
+    assert!(timeout(10 * SHORT, poll_fn(|context| served.poll(context))).await.is_err());
+    assert!(served.session.input.is_empty());
 }
 
 #[tokio::test]

@@ -223,7 +223,7 @@ impl Endpoint for Connection {
     }
 
     fn awaits_only_reads(&self) -> bool {
-        self.adapter.has_translated_all() && self.routed.awaits_only_reads()
+        self.adapter.holds_only_reads() && self.routed.awaits_only_reads()
     }
 }
 
