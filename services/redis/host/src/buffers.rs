@@ -4,7 +4,7 @@
 //! many stalled clients would cost a healthy one its larger reply. By time alone, one client that sends
 //! without end would outlast all others. The largest output does not count, so every reply that a command may
 //! produce can be delivered. Output that arrived while there was room is protected: it counts against its
-//! client only if no client holds unprotected bytes.
+//! client only if no client holds unprotected bytes. Before all others goes a client that is presumed gone.
 
 use std::collections::BTreeMap;
 
@@ -25,6 +25,7 @@ pub struct Usage {
     pub progress_ms: Option<u64>,
     /// The buffers may hold the only copy of some data.
     pub has_removals: bool,
+    pub is_presumed_gone: bool,
 }
 
 impl Usage {
@@ -96,6 +97,8 @@ impl Buffers {
                 .map(|bytes| bytes.saturating_mul(PROGRESS_MS.max(stalled_ms(usage))))
         };
         let stalled = self.clients.iter().filter(|(_, usage)| stalled_ms(usage) >= grace_ms);
-        stalled.max_by_key(|(client, usage)| cost(*client, usage)).map(|(client, _)| *client)
+        stalled
+            .max_by_key(|(client, usage)| (usage.is_presumed_gone, cost(*client, usage)))
+            .map(|(client, _)| *client)
     }
 }

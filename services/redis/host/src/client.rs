@@ -44,6 +44,8 @@ struct Served<E> {
     deadline_ms: Option<u64>,
     /// While the input has ended or pauses: when to check whether the client is gone. Progress postpones it.
     departure_ms: Option<u64>,
+    /// Input has been read despite a pause, to see whether a client that has hung up has left any writes.
+    is_presumed_gone: bool,
 }
 
 pub async fn serve(socket: Socket, session: impl Endpoint, client: Client) -> io::Result<()> {
@@ -69,6 +71,7 @@ impl<E: Endpoint> Served<E> {
             login: None,
             deadline_ms: None,
             departure_ms: None,
+            is_presumed_gone: false,
         })
     }
 
@@ -81,7 +84,7 @@ impl<E: Endpoint> Served<E> {
             let has_written = had_output && self.write(context)?.is_ready();
             // TLS has a buffer of its own.
             let is_flushed = Pin::new(&mut self.socket).poll_flush(context)?.is_ready();
-            self.session.charge(has_written);
+            self.session.charge(has_written, self.is_presumed_gone);
             let has_progressed = had_output || !is_flushed || progress == Progress::Sent;
             if self.session.wants_input() {
                 self.departure_ms = None;
@@ -180,6 +183,7 @@ impl<E: Endpoint> Served<E> {
             return Ok(self.departure_ms);
         }
         // The unread input may have writes. The kernel holds all of it, so its receive buffer is the bound.
+        self.is_presumed_gone = true;
         while !self.session.has_input_ended() {
             if self.read(context)?.is_pending() {
                 return Ok(None);

@@ -21,8 +21,8 @@ pub trait Endpoint {
     fn advance(&mut self) -> Progress;
     fn output(&self) -> &VecDeque<Bytes>;
     fn on_written(&mut self, count: usize);
-    /// Charges the buffers to the cache's budget.
-    fn charge(&mut self, has_written: bool);
+    /// Charges the buffers to the cache's budget, which closes a client that is presumed gone first.
+    fn charge(&mut self, has_written: bool, is_presumed_gone: bool);
     /// Arranges for the task to be woken by mail, or at `until_ms`. Returns false if either has come already.
     fn park(&mut self, until_ms: Option<u64>, context: &mut Context<'_>) -> bool;
     fn is_authenticated(&self) -> bool;
@@ -61,8 +61,8 @@ impl Endpoint for Session {
         self.connection.on_written(count);
     }
 
-    fn charge(&mut self, has_written: bool) {
-        Session::charge(self, has_written);
+    fn charge(&mut self, has_written: bool, is_presumed_gone: bool) {
+        Session::charge(self, has_written, is_presumed_gone);
     }
 
     fn park(&mut self, until_ms: Option<u64>, context: &mut Context<'_>) -> bool {

@@ -385,7 +385,7 @@ mod tests {
 
     fn output(mebibytes: u64, stalled_ms: u64) -> Usage {
         let bytes = mebibytes << 20;
-        Usage { bytes, output_bytes: bytes, progress_ms: Some(NOW_MS - stalled_ms), has_removals: false }
+        Usage { bytes, output_bytes: bytes, progress_ms: Some(NOW_MS - stalled_ms), ..Usage::default() }
     }
 
     /// Charges one client for each usage, and returns those that are aborted.
@@ -401,6 +401,13 @@ mod tests {
         assert_eq!(aborted(&[output(70, 500), output(70, 900), output(100, 0)]), [1]);
         assert_eq!(aborted(&[output(1, 900), Usage { output_bytes: 0, ..output(129, 0) }]), [1]);
         assert_eq!(aborted(&[output(1, 900), output(256, 0)]), [0; 0]);
+    }
+
+    #[test]
+    fn a_client_that_is_presumed_gone_is_closed_before_larger_ones() {
+        let input = |mebibytes| Usage { output_bytes: 0, ..output(mebibytes, 0) };
+        assert_eq!(aborted(&[input(10), input(120)]), [1]);
+        assert_eq!(aborted(&[Usage { is_presumed_gone: true, ..input(10) }, input(120)]), [0]);
     }
 
     #[test]

@@ -242,7 +242,7 @@ impl Endpoint for Routed {
     }
 
     /// Removed data are charged to their shard, whose leader refuses further large removals in a congestion.
-    fn charge(&mut self, has_written: bool) {
+    fn charge(&mut self, has_written: bool, is_presumed_gone: bool) {
         let router = &self.router;
         let bytes = router.memory() + self.extra_bytes;
         if bytes < CHARGE_UNIT_BYTES && self.charged.bytes == 0 {
@@ -253,7 +253,7 @@ impl Endpoint for Routed {
         let source = router.removed_from().and_then(|shard| by_shard.get(&shard));
         let route = source.map_or(first, |path| &path.route);
         let usage = self.charged.next([bytes, router.output_memory()], router.is_idle(), has_written, now_ms);
-        let usage = Usage { has_removals: source.is_some(), ..usage };
+        let usage = Usage { has_removals: source.is_some(), is_presumed_gone, ..usage };
         let previous = std::mem::replace(&mut self.charged_shard, route.group);
         if let Some(path) = by_shard.get(&previous).filter(|_| previous != route.group) {
             path.route.charge(*id, Usage::default(), now_ms);

@@ -137,7 +137,7 @@ impl Session {
     }
 
     /// Charges the buffers to the cache's budget.
-    pub fn charge(&mut self, has_written: bool) {
+    pub fn charge(&mut self, has_written: bool, is_presumed_gone: bool) {
         let connection = &self.connection;
         let bytes = connection.memory();
         if bytes < CHARGE_UNIT_BYTES && self.charged.bytes == 0 {
@@ -146,7 +146,7 @@ impl Session {
         let now_ms = monotonic_ms();
         let sizes = [bytes, connection.output_memory()];
         let usage = self.charged.next(sizes, connection.is_idle(), has_written, now_ms);
-        let usage = Usage { has_removals: connection.has_removals(), ..usage };
+        let usage = Usage { has_removals: connection.has_removals(), is_presumed_gone, ..usage };
         if std::mem::replace(&mut self.charged, usage) != usage {
             self.route.charge(self.id, usage, now_ms);
         }

@@ -137,12 +137,7 @@ impl Adapter {
         matches!(self.state, State::Closed)
     }
 
-    /// Returns true if no whole request waits for its translation, as of the last one.
-    fn has_translated_all(&self) -> bool {
-        self.is_exhausted || self.is_closed()
-    }
-
-    /// Returns true if all requests that wait for their translation only read.
+    /// Returns true if the input that waits for its translation has only whole requests that read.
     pub fn holds_only_reads(&self) -> bool {
         let is_read = |line: &[u8]| {
             let Some(line) = line.strip_suffix(b"\n") else { return false };
@@ -152,8 +147,8 @@ impl Adapter {
             }
         };
         match self.state {
-            _ if self.has_translated_all() => true,
-            State::Line(_) | State::SkipBytes(0) | State::Keys { is_read: true, .. } => {
+            State::Closed => true,
+            State::Start | State::Line(_) | State::SkipBytes(0) | State::Keys { is_read: true, .. } => {
                 self.input.split_inclusive(|byte| *byte == b'\n').all(is_read)
             }
             _ => false,
@@ -162,7 +157,7 @@ impl Adapter {
 
     /// Returns true if all whole requests have been answered, as of the last translation.
     pub fn is_idle(&self) -> bool {
-        self.pending.is_empty() && self.has_translated_all()
+        self.pending.is_empty() && (self.is_exhausted || self.is_closed())
     }
 
     /// Returns the size of the buffers.

@@ -196,6 +196,16 @@ fn a_write_is_noticed_behind_reads_that_wait_for_their_translation() {
 }
 
 #[test]
+fn a_write_is_noticed_while_a_quota_delays_its_translation() {
+    let mut adapter = Adapter::new(false);
+    adapter.input().extend_from_slice(b"get k\r\n");
+    adapter.translate();
+    assert!(adapter.holds_only_reads());
+    adapter.input().extend_from_slice(b"delete k\r\n");
+    assert!(!adapter.holds_only_reads());
+}
+
+#[test]
 fn items_keep_their_encoding() {
     let mut port = Port::new(Driver::new());
     port.ask("flush_all|flush_all 1|set k 7 0 1|x|md k I|mg k h|");

@@ -21,6 +21,7 @@ struct Stuck {
     has_input_ended: bool,
     is_paused: bool,
     is_idle: bool,
+    is_presumed_gone: bool,
     output: VecDeque<Bytes>,
     awaits_only_reads: bool,
     /// Makes the next step report progress.
@@ -57,7 +58,9 @@ impl Endpoint for Stuck {
 
     fn on_written(&mut self, _: usize) {}
 
-    fn charge(&mut self, _: bool) {}
+    fn charge(&mut self, _: bool, is_presumed_gone: bool) {
+        self.is_presumed_gone = is_presumed_gone;
+    }
 
     fn park(&mut self, until_ms: Option<u64>, context: &mut Context<'_>) -> bool {
         !self.alarm.poll(until_ms, context)
@@ -117,9 +120,11 @@ async fn a_departure_is_noticed_behind_unread_input() {
     peer.write_all(&input).await.unwrap();
     assert!(timeout(10 * SHORT, poll_fn(|context| served.poll(context))).await.is_err());
     assert!(served.session.input.is_empty(), "the pause is lifted for a client that stays");
+    assert!(!served.session.is_presumed_gone);
     drop(peer);
     assert_eq!(await_error(poll_fn(|context| served.poll(context))).await, ErrorKind::TimedOut);
     assert_eq!(served.session.input, &input[..]);
+    assert!(served.session.is_presumed_gone);
 }
 
 #[tokio::test]

@@ -203,9 +203,9 @@ impl Endpoint for Connection {
         });
     }
 
-    fn charge(&mut self, has_written: bool) {
+    fn charge(&mut self, has_written: bool, is_presumed_gone: bool) {
         self.routed.extra_bytes = self.adapter.memory() + self.output.front().map_or(0, Bytes::len);
-        self.routed.charge(has_written);
+        self.routed.charge(has_written, is_presumed_gone);
     }
 
     fn park(&mut self, until_ms: Option<u64>, context: &mut Context<'_>) -> bool {
