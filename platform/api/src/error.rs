@@ -165,6 +165,7 @@ errors! {
     NeedsLevel5: FailedPrecondition, "quorate: available once all members run release 0.3 or a later one";
     NeedsLevel6: FailedPrecondition, "quorate: available once all members run release 0.4 or a later one";
     NeedsLevel7: FailedPrecondition, "quorate: available once all members run release 0.5 or a later one";
+    NeedsLevel8: FailedPrecondition, "quorate: available once all members run release 0.6 or a later one";
     BadKeyspaceName: InvalidArgument,
         "quorate: a keyspace's name has lower-case letters, digits, and hyphens inside";
     KeyspaceExists: AlreadyExists, "quorate: keyspace already exists";

@@ -22,7 +22,7 @@ pub struct Levels {
 
 impl Levels {
     /// The levels of this release.
-    pub const OWN: Levels = Levels { min: 3, max: 7 };
+    pub const OWN: Levels = Levels { min: 3, max: 8 };
 
     /// The levels assumed for a release that does not report which levels it supports.
     pub const UNSAID: Levels = Levels { min: 3, max: 3 };
@@ -45,6 +45,7 @@ pub fn release(level: u32) -> &'static str {
         5 => "0.3",
         6 => "0.4",
         7 => "0.5",
+        8 => "0.6",
         _ => "a later one",
     }
 }
@@ -78,8 +79,8 @@ mod tests {
     #[test]
     fn the_level_rises_one_step_at_a_time() {
         let (own, previous) = (Some(Levels::OWN), Some(Levels { min: 3, max: 4 }));
-        let steps = [3, 4, 5, 6, 7].map(|level| next(level, [own, own]));
-        assert_eq!(steps, [Some(4), Some(5), Some(6), Some(7), None]);
+        let steps = [3, 4, 5, 6, 7, 8].map(|level| next(level, [own, own]));
+        assert_eq!(steps, [Some(4), Some(5), Some(6), Some(7), Some(8), None]);
         assert_eq!([3, 4].map(|level| next(level, [own, previous])), [Some(4), None]);
         assert_eq!(next(3, [own, Some(Levels::UNSAID)]), None);
     }

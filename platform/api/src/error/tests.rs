@@ -76,6 +76,7 @@ const DOCUMENTED: &[(i32, &str)] = &[
     (9, "quorate: available once all members run release 0.3 or a later one"),
     (9, "quorate: available once all members run release 0.4 or a later one"),
     (9, "quorate: available once all members run release 0.5 or a later one"),
+    (9, "quorate: available once all members run release 0.6 or a later one"),
     (3, "quorate: a keyspace's name has lower-case letters, digits, and hyphens inside"),
     (6, "quorate: keyspace already exists"),
     (5, "quorate: keyspace not found"),

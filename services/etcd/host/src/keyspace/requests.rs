@@ -117,7 +117,8 @@ impl KeyspaceReplica {
                 EncodeError::Level { needs: ..=4, .. } => ApiError::NeedsLevel4,
                 EncodeError::Level { needs: 5, .. } => ApiError::NeedsLevel5,
                 EncodeError::Level { needs: 6, .. } => ApiError::NeedsLevel6,
-                EncodeError::Level { .. } => ApiError::NeedsLevel7,
+                EncodeError::Level { needs: 7, .. } => ApiError::NeedsLevel7,
+                EncodeError::Level { .. } => ApiError::NeedsLevel8,
             }
         })
     }
