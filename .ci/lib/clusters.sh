@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # Clusters of `quorate dev` on loopback ports, for outside clients.
 
+# Members and commands share one admin token.
+export QUORATE_ADMIN_TOKEN_FILE=$PWD/proof/harness/admin.token
+
 # free_port COUNT: prints the first of COUNT free ports, ten apart, each with the free ports of a `quorate dev` after it.
 free_port() {
     local base tries at offset port

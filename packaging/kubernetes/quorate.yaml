@@ -111,6 +111,9 @@ spec:
             - --cache-memory=1GB
             - --auto-compaction-retention=1h
           env:
+            # For `kubectl exec`: the image has no shell that could load admin.env.
+            - name: QUORATE_ADMIN_TOKEN_FILE
+              value: /data/member/admin.token
             - name: POD
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}

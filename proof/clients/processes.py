@@ -14,6 +14,9 @@ from collections.abc import Callable, Mapping
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 QUORATE = ROOT / "target/release/quorate"
 
+# All members and commands that a check starts share one admin token.
+os.environ.setdefault("QUORATE_ADMIN_TOKEN_FILE", str(ROOT / "proof/harness/admin.token"))
+
 SERVERS = 3
 TIMEOUT_SECONDS = 900
 REPORT_SECONDS = 20

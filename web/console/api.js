@@ -35,6 +35,11 @@ export class Failure extends Error {
     return this.code === 16 || /user name is empty|revision of auth store is old/u.test(this.message);
   }
 
+  /** Authentication is off, but the request could reach data that has a login. */
+  get needsAdminToken() {
+    return this.isDenied && this.message.includes("admin token");
+  }
+
   get isDenied() {
     return this.code === 7;
   }
@@ -68,6 +73,7 @@ export class Api {
     this.keyspace = "";
     /** Called when the member no longer accepts the token. */
     this.onLoggedOut = () => {};
+    this.onAdminTokenNeeded = () => {};
   }
 
   /**
@@ -174,6 +180,7 @@ export class Api {
   #refused(message, code, token) {
     const failure = new Failure(message, code);
     if (failure.isLoggedOut && token === this.token) this.onLoggedOut();
+    if (failure.needsAdminToken && token === this.token) this.onAdminTokenNeeded();
     return failure;
   }
 
@@ -196,7 +203,8 @@ export class Api {
   }
 
   #headers() {
-    const headers = new Headers();
+    // A login then gets a token that can be ended, and not a signed one.
+    const headers = new Headers({ "Grpc-Metadata-quorate-session": "true" });
     if (this.token) headers.set("Authorization", this.token);
     if (this.keyspace) headers.set("quorate-keyspace", this.keyspace);
     return headers;

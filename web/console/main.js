@@ -143,9 +143,14 @@ export class Console {
   }
 
   /** Log out of every keyspace: the token for a closed one is good for the whole cluster. */
-  logout() {
+  async logout() {
+    const { session } = this.shown;
+    const ending = Session.endAll([...this.scopes.values()].map((scope) => scope.api));
     for (const scope of this.scopes.values()) if (scope.session.user !== "") scope.logout();
-    Session.forgetAll();
+    const failure = await ending;
+    if (failure === "") return;
+    session.error = this.words.login.notEnded(failure);
+    this.changed();
   }
 
   /** @param {string} name */

@@ -15,12 +15,20 @@ export function read(name, place = "localStorage") {
   }
 }
 
-/** Remove all that is kept for this tab under names with this beginning. @param {string} prefix */
+/**
+ * Remove all that is kept for this tab under names with this beginning, and return it.
+ *
+ * @param {string} prefix
+ * @returns {[string, string][]} the rest of each name, and its value
+ */
 export function forget(prefix) {
   try {
-    for (const name of Object.keys(sessionStorage)) if (name.startsWith(prefix)) sessionStorage.removeItem(name);
+    const kept = Object.entries(sessionStorage).filter(([name]) => name.startsWith(prefix));
+    for (const [name] of kept) sessionStorage.removeItem(name);
+    return kept.map(([name, value]) => [name.slice(prefix.length), value]);
   } catch {
     // Nothing is kept then.
+    return [];
   }
 }
 

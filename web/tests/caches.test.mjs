@@ -7,7 +7,7 @@ import { Api } from "../console/api.js";
 import { toBase64 } from "../console/bytes.js";
 import { encode } from "../console/redis/resp.js";
 import { launch } from "./chromium.mjs";
-import { end, freePorts, members, quorate } from "./processes.mjs";
+import { AS_OPERATOR, end, freePorts, members, quorate } from "./processes.mjs";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
@@ -42,6 +42,7 @@ before(async () => {
   ]);
   await api.change("cache/execute", { id: caches[0].id, requests: toBase64(requests) });
   page = await browser.newPage({ locale: "en", viewport: { width: 1366, height: 768 } });
+  await page.setExtraHTTPHeaders(AS_OPERATOR);
   page.setDefaultTimeout(60_000);
   page.on("pageerror", (error) => errors.push(error.message));
   await page.goto(`${api.origin}/console/#caches`);

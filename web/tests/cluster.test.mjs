@@ -10,7 +10,7 @@ import { isDeepStrictEqual } from "node:util";
 import { Api } from "../console/api.js";
 import { size } from "../console/views/parts.js";
 import { launch } from "./chromium.mjs";
-import { end, members, quorate } from "./processes.mjs";
+import { AS_OPERATOR, end, members, quorate } from "./processes.mjs";
 
 /** @typedef {import("../console/api.js").Answer} Answer */
 
@@ -110,9 +110,11 @@ before(async () => {
   api.origin = all[0]?.url ?? "";
   await api.change("auth/user/add", { name: "root", password: "r" });
   await api.change("auth/user/grant", { user: "root", role: "root" });
+  await api.change("keyspace/access/set", { closed: false });
   await api.change("auth/enable", {});
   api.token = (await api.change("auth/authenticate", { name: "root", password: "r" })).token;
   page = await browser.newPage({ locale: "en", viewport: { width: 1366, height: 768 } });
+  await page.setExtraHTTPHeaders(AS_OPERATOR);
   page.setDefaultTimeout(TIMEOUT);
   await page.goto(`${api.origin}/console/`);
   await login("root", "r");

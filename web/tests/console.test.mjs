@@ -10,7 +10,7 @@ import { fromText, spell } from "../console/bytes.js";
 import { follow } from "../console/etcd/models/follow.js";
 import { withPrefix } from "../console/ranges.js";
 import { launch } from "./chromium.mjs";
-import { dev, end, etcdctl, members } from "./processes.mjs";
+import { ADMIN_TOKEN, dev, end, etcdctl, members } from "./processes.mjs";
 
 /** @import { Browser, BrowserContext, BrowserContextOptions, Page } from "playwright-core" */
 
@@ -219,6 +219,20 @@ test("what somebody was writing is there when they come back", async () => {
   await page.getByRole("link", { name: "drafted", exact: true }).waitFor();
 });
 
+test("without users, a page that reaches objects asks for the admin token", async () => {
+  await new Api(url).change("files/bucket/create", { name: "private" });
+  const page = await open("#buckets", { options: { locale: "en" } });
+  await page.getByRole("link", { name: "private" }).click();
+  await page.getByText("admin token").waitFor();
+  await page.getByLabel("User name").fill("root");
+  await page.getByLabel("Password").fill(ADMIN_TOKEN);
+  await click(page, "Log in");
+  await page.getByText("private").first().waitFor();
+  await page.reload();
+  await page.getByRole("button", { name: "Log out" }).waitFor();
+  await page.getByText("private").first().waitFor();
+});
+
 test("users log in, and see and change what they may", async () => {
   const allowed = { key: base64("app/"), range_end: base64("app0") };
   for (const key of ["app/a", "secret"]) await ask("kv/put", { key: base64(key), value: base64("x") });
@@ -244,7 +258,11 @@ test("users log in, and see and change what they may", async () => {
   await page.getByText("You may read this key, but not change it.").waitFor();
   assert.equal(await page.getByText("secret").count(), 0);
   assert.deepEqual(await page.evaluate(() => [Object.keys(localStorage), document.cookie]), [[], ""]);
-  await click(page, "Log out");
+  const { token } = await page.evaluate(() => JSON.parse(sessionStorage.getItem("login/tenant-1") ?? ""));
+  const read = () => Object.assign(new Api(url), { token, keyspace: "tenant-1" }).call("kv/range", { key: base64("app/a") });
+  await read();
+  await Promise.all([page.waitForResponse("**/v3/auth/logout"), click(page, "Log out")]);
+  await assert.rejects(read, /invalid auth token/u);
   await login("root", "r");
   await page.getByRole("link", { name: "secret" }).click();
   await page.getByRole("button", { name: "Edit" }).waitFor();

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { launch } from "./chromium.mjs";
-import { end, members, quorate } from "./processes.mjs";
+import { AS_OPERATOR, end, members, quorate } from "./processes.mjs";
 
 /** @type {import("playwright-core").Browser} */
 let browser;
@@ -28,6 +28,7 @@ function statusOf(count) {
 /** @param {object} [status] replaces the member's own */
 async function open(status) {
   const page = await browser.newPage({ locale: "en", viewport: { width: 1366, height: 768 } });
+  await page.setExtraHTTPHeaders(AS_OPERATOR);
   page.setDefaultTimeout(60_000);
   if (status) await page.route("**/v3/cluster/status", (route) => route.fulfill({ json: status }));
   await page.goto(`${origin}/console/#map`);

@@ -1,13 +1,24 @@
 // Real clusters for tests in a browser: on ports of this machine, in folders of their own, ended by process id.
 
 import { execFileSync, spawn } from "node:child_process";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const QUORATE = process.env.QUORATE ?? fileURLToPath(new URL("../../target/debug/quorate", import.meta.url));
+
+// Members, commands and requests of the tests share one admin token.
+process.env.QUORATE_ADMIN_TOKEN_FILE = fileURLToPath(new URL("../../proof/harness/admin.token", import.meta.url));
+export const ADMIN_TOKEN = readFileSync(process.env.QUORATE_ADMIN_TOKEN_FILE, "utf8").trim();
+export const AS_OPERATOR = { "Grpc-Metadata-quorate-admin-token": ADMIN_TOKEN };
+const plainFetch = fetch;
+globalThis.fetch = (url, options) => {
+  const headers = new Headers(options?.headers);
+  if (String(url).includes("/v3/")) Object.entries(AS_OPERATOR).forEach(([name, value]) => headers.set(name, value));
+  return plainFetch(url, { ...options, headers });
+};
 
 /** Milliseconds that a cluster may take to serve. */
 const TIMEOUT = 60_000;

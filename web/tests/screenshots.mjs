@@ -8,7 +8,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import { launch } from "./chromium.mjs";
-import { dev, end, freePorts, program, quorate } from "./processes.mjs";
+import { AS_OPERATOR, dev, end, freePorts, program, quorate } from "./processes.mjs";
 import { serve } from "./server.mjs";
 import { client, fill, visit } from "./shop.mjs";
 
@@ -34,6 +34,7 @@ const browser = await launch();
 async function take(name, address, [width, height], prepare) {
   const viewport = { width, height };
   const page = await browser.newPage({ locale: "en", colorScheme: "light", reducedMotion: "reduce", deviceScaleFactor: 2400 / width, viewport });
+  await page.setExtraHTTPHeaders(AS_OPERATOR);
   await page.goto(address);
   await prepare(page);
   const picture = execFileSync(pngquant, ["--strip", "--speed", "1", "64", "-"], { input: await page.screenshot() });

@@ -9,7 +9,7 @@ import { after, before, test } from "node:test";
 
 import { Api } from "../console/api.js";
 import { launch } from "./chromium.mjs";
-import { end, freePorts, members, quorate } from "./processes.mjs";
+import { AS_OPERATOR, end, freePorts, members, quorate } from "./processes.mjs";
 
 /** @type {import("playwright-core").Browser} */
 let browser;
@@ -62,6 +62,7 @@ before(async () => {
   await put("/docs/a.txt.bak", "other");
   browser = await launch();
   page = await browser.newPage({ locale: "en", viewport: { width: 360, height: 740 } });
+  await page.setExtraHTTPHeaders(AS_OPERATOR);
   page.setDefaultTimeout(60_000);
   await page.goto(`${api.origin}/console/#buckets/docs/`);
 });

@@ -11,17 +11,17 @@ use quorate_api::ApiError;
 use quorate_api::limits::check_write_size;
 use quorate_config::Config;
 use quorate_group::cluster::assessment::{Health, Survey};
-use quorate_kv::{Applied, Command, Principal};
+use quorate_kv::{Applied, Command, GroupKind, Principal};
 use quorate_node::replica::conditions::Deadline;
 use quorate_node::{Cluster, Task};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Status};
 
-use crate::audit;
 use crate::guards::Guard;
 use crate::member::{api_error, users};
 use crate::route::{Need, Route};
+use crate::{audit, protection};
 
 /// What admission has derived from a call's headers, such as its deadlines and the caller's identity.
 #[derive(Clone, Debug)]
@@ -36,9 +36,24 @@ pub struct Admission {
     /// The caller's identity, or the error for an invalid token. As in etcd, that error is reported only if
     /// the identity is needed, and only after the request was validated.
     pub principal: Result<Principal, ApiError>,
+    /// See [`protection::Cleared`].
+    pub is_cleared: bool,
 }
 
 impl Admission {
+    /// Checks that the call may pass by the login of a group, for a route that reaches what it names.
+    ///
+    /// # Errors
+    /// Fails if authentication is off, the group has a login, and the call lacks the admin token.
+    pub async fn check_login(
+        &self,
+        registry: &crate::Registry,
+        cluster: &Arc<Cluster>,
+        group: (GroupKind, u32),
+    ) -> Result<(), ApiError> {
+        if self.is_cleared { Ok(()) } else { protection::check_groups(registry, cluster, Some(group)).await }
+    }
+
     /// Awaits `work` until the client's own deadline, ignoring the server's request timeout.
     pub async fn patiently<T>(&self, work: impl Future<Output = T>) -> Result<T, ApiError> {
         match self.call_ends {
@@ -162,6 +177,11 @@ impl<'s> Caller<'s> {
     /// Returns the caller's identity. Fails if its token is not valid.
     pub fn principal(&self) -> Result<&Principal, ApiError> {
         self.admission.principal.as_ref().map_err(|error| *error)
+    }
+
+    /// See [`Admission::check_login`].
+    pub async fn check_login(&self, kind: GroupKind, id: u32) -> Result<(), ApiError> {
+        self.admission.check_login(self.gate.registry(), self.cluster(), (kind, id)).await
     }
 
     /// Replicates `command` on behalf of this caller, and waits until it is applied or the deadline passes.

@@ -5,6 +5,8 @@
 //! | `registry` | a service's [`Registration`], and the list of all |
 //! | `route` | a method of its API: the path in the JSON gateway, the right that it needs, its event |
 //! | `admission` | the only way from a call to the cluster |
+//! | [`protection`] | who may reach data that has a login, while authentication is off |
+//! | [`pages`] | which web pages may call |
 //! | [`audit`] | turns a call into an event |
 //! | [`guards`] | refuses commands that would make data unavailable |
 //! | [`placement`] | zones and moves, in the status |
@@ -21,7 +23,9 @@ pub mod audit;
 pub mod console;
 pub mod guards;
 mod member;
+pub mod pages;
 pub mod placement;
+pub mod protection;
 mod registry;
 pub mod resources;
 mod route;
@@ -33,4 +37,4 @@ pub use member::{api_error, confirm_read, propose, refusal, service, users};
 pub use registry::{
     Api, BuildResult, DevClient, Flag, HttpApi, Port, ReadinessCheck, Registration, Registry,
 };
-pub use route::{Need, Route};
+pub use route::{Need, Reach, Route};

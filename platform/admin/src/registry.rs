@@ -16,6 +16,7 @@ use quorate_node::cluster::ServiceBuilder;
 
 use crate::admission::Service;
 use crate::console::{Console, File};
+use crate::protection::HasLogin;
 use crate::resources::Resources;
 use crate::route::Route;
 
@@ -36,6 +37,8 @@ pub struct Registration {
     /// Describes a group for a backup; `None` if the service's data is not saved group by group.
     pub backup: Option<fn(&Directory, &DirectoryEntry) -> pb::saved_group::Kind>,
     pub resources: Option<&'static dyn Resources>,
+    /// `None` if the service's groups have no logins of their own.
+    pub has_login: Option<HasLogin>,
 }
 
 impl Registration {
@@ -52,6 +55,7 @@ impl Registration {
             console: &[],
             backup: None,
             resources: None,
+            has_login: None,
         }
     }
 }
@@ -96,8 +100,7 @@ impl Flag {
 }
 
 /// Plain HTTP on the client ports, for the tools of another system. The service checks credentials and
-/// quotas itself; a request's extensions have its connection's `quorate_budget::Client`. Web pages of other
-/// origins are refused, as they are for Quorate's own gRPC services.
+/// quotas itself; a request's extensions have its connection's `quorate_budget::Client`.
 pub struct HttpApi {
     /// The beginning of all its paths, with a slash at both ends.
     pub prefix: &'static str,
@@ -108,7 +111,7 @@ pub struct HttpApi {
 pub struct Api {
     pub name: &'static str,
     /// `None` for the APIs of the service that owns the client ports. It admits their calls itself, in the
-    /// keyspace that they address, so only the path and the event of their routes count.
+    /// keyspace that they address, so the need of their routes does not count.
     pub dispatch: Option<fn(Service, Call) -> ResponseFuture>,
     pub routes: &'static [Route],
 }

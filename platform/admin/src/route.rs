@@ -14,6 +14,20 @@ pub enum Need {
     Root,
 }
 
+/// Which data with a login a method can reach. That decides who may call it while authentication is off: see
+/// [`protection`](crate::protection).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    Nothing,
+    /// The groups that the request names. The handler calls
+    /// [`Caller::check_login`](crate::Caller::check_login).
+    Named,
+    /// Any that the cluster has now.
+    Any,
+    /// Also data that does not exist yet, because the method creates or removes logins.
+    Logins,
+}
+
 /// Returns the detail of a request's event, or `None` if this request changes nothing.
 pub type Describe = fn(&dyn Any, &Cluster) -> Option<String>;
 
@@ -23,6 +37,7 @@ pub struct Route {
     /// The path in the JSON gateway, after `/v3/`; empty for none.
     pub path: &'static str,
     pub need: Need,
+    pub reach: Reach,
     /// True if the request must fit into a log entry.
     pub is_write: bool,
     /// True if a learner, and a member that has dropped out, serve the method.
@@ -34,12 +49,13 @@ pub struct Route {
 }
 
 impl Route {
-    /// Returns a route that needs the role `root`, and leaves no event.
+    /// Returns a route that needs the role `root`, can reach any data, and leaves no event.
     pub const fn new(method: &'static str, path: &'static str) -> Route {
         Route {
             method,
             path,
             need: Need::Root,
+            reach: Reach::Any,
             is_write: false,
             is_for_learners: false,
             has_late_outcome: false,
@@ -47,8 +63,18 @@ impl Route {
         }
     }
 
+    /// Admits others than `root`, to a method that reaches no data with a login.
     pub const fn need(self, need: Need) -> Route {
-        Route { need, ..self }
+        Route { need, ..self.open() }
+    }
+
+    pub const fn reach(self, reach: Reach) -> Route {
+        Route { reach, ..self }
+    }
+
+    /// Serves everybody while authentication is off.
+    pub const fn open(self) -> Route {
+        self.reach(Reach::Nothing)
     }
 
     pub const fn write(self) -> Route {

@@ -181,10 +181,14 @@ errors! {
     ApplicationConnections: ResourceExhausted, "quorate: the application is at its quota of connections";
     LastReplica: FailedPrecondition, "quorate: the member has the only replica of a keyspace";
     KeyspaceUnreachable: Unavailable, "quorate: no member that has the keyspace can be reached";
-    /// Ends a watch stream whose watchers must be authorized again. Since the watchers were created, the
-    /// keyspace has begun to require the cluster's users, or has switched from the cluster's users to its
-    /// own.
-    KeyspaceClosed: Unavailable, "quorate: the keyspace now requires other users: watch again";
+    /// Ends a watch stream whose watchers must be authorized again, because one may have lost its right.
+    RightsChanged: Unavailable,
+        "quorate: a right was withdrawn, or the keyspace now requires other users: watch again";
+    OtherKeyspacesPort: InvalidArgument,
+        "quorate: this port serves another keyspace than the request names: use the cluster's client port, usually 2379";
+    NeedsAdminToken: PermissionDenied,
+        "quorate: this can reach data that has a login, so it needs the admin token: load admin.env from the member's data directory";
+    SignedTokenStays: FailedPrecondition, "quorate: a signed token is valid until it expires";
     NotEmpty: FailedPrecondition,
         "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been";
     /// Loading a snapshot failed: some of its key changes are missing, or two loads ran at the same time.

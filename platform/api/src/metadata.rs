@@ -1,5 +1,5 @@
-//! The gRPC metadata keys for *guards*. A guard is a check that refuses an operator's command if the command
-//! is unsafe.
+//! Quorate's own keys of gRPC metadata. A *guard* is a check that refuses an operator's command if the
+//! command is unsafe.
 
 /// If a request sets this key to `true`, it skips the safety checks that keep a command from making data
 /// unavailable.
@@ -8,3 +8,9 @@ pub const FORCE: &str = "quorate-force";
 /// Carries the detailed reason for an error, in UTF-8, if the error's message must be one of etcd's fixed
 /// texts.
 pub const REASON: &str = "quorate-reason-bin";
+
+/// Carries the member's admin token, which stands for `root` while authentication is off.
+pub const ADMIN_TOKEN: &str = "quorate-admin-token";
+
+/// A login with this key gets a token that can be ended, even from a member that signs its tokens.
+pub const SESSION: &str = "quorate-session";

@@ -76,6 +76,7 @@ struct Settings {
     credentials: Option<Credentials>,
     /// The token from `--auth-jwt-token`. If it is set, the client does not log in.
     token: Option<AsciiMetadataValue>,
+    admin_token: Option<AsciiMetadataValue>,
     /// The keyspace; `None` for the default one.
     keyspace: Option<AsciiMetadataValue>,
     /// The consistency of reads; `None` for linearizable reads.
@@ -205,6 +206,7 @@ impl Client {
             tls: TlsOptions::trusting(cacert),
             credentials: None,
             token: None,
+            admin_token: None,
             keyspace: None,
             consistency: None,
             is_forced: false,
@@ -319,6 +321,9 @@ impl Client {
             if let Some(value) = value {
                 metadata.insert(name, value);
             }
+        }
+        if let Some(token) = &self.settings.admin_token {
+            metadata.insert(quorate_api::metadata::ADMIN_TOKEN, token.clone());
         }
         if self.settings.is_forced {
             metadata.insert(quorate_api::metadata::FORCE, AsciiMetadataValue::from_static("true"));

@@ -42,6 +42,9 @@ pub struct Options {
     /// ETCDCTL_AUTH_JWT_TOKEN
     #[arg(long, global = true, env = "ETCDCTL_AUTH_JWT_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub(crate) auth_jwt_token: Option<Secret>,
+    /// File with a member's admin token, which stands for root while authentication is off
+    #[arg(long, global = true, env = "QUORATE_ADMIN_TOKEN_FILE", value_name = "FILE")]
+    pub(crate) admin_token_file: Option<PathBuf>,
     /// The keyspace (a separate set of keys in the cluster) to use [default: the keyspace `default`]
     #[arg(long, global = true, env = "QUORATE_KEYSPACE", value_name = "NAME")]
     pub(crate) keyspace: Option<AsciiMetadataValue>,
@@ -90,6 +93,7 @@ impl Options {
             tls: self.tls.clone(),
             credentials: self.credentials()?,
             token: self.token()?,
+            admin_token: self.admin_token()?,
             keyspace: self.keyspace.clone(),
             consistency: None,
             is_forced: false,
@@ -103,6 +107,15 @@ impl Options {
     fn token(&self) -> Result<Option<AsciiMetadataValue>, ClientError> {
         let token = self.auth_jwt_token.as_ref().map(|token| token.0.parse()).transpose();
         token.map_err(|_| ClientError::Input("--auth-jwt-token has characters that no token has".into()))
+    }
+
+    fn admin_token(&self) -> Result<Option<AsciiMetadataValue>, ClientError> {
+        let Some(file) = &self.admin_token_file else { return Ok(None) };
+        let token = password::from_file(file)?.trim().parse::<AsciiMetadataValue>();
+        let mut token =
+            token.map_err(|_| ClientError::Input(format!("{} has no admin token", file.display())))?;
+        token.set_sensitive(true);
+        Ok(Some(token))
     }
 
     fn credentials(&self) -> Result<Option<Credentials>, ClientError> {

@@ -77,6 +77,8 @@ macro_rules! side {
                 } else {
                     options.password_file = side.password_file.or(options.password_file);
                 }
+                // The source is another cluster, which must not learn the token.
+                options.admin_token_file.take_if(|_| $side == "from");
                 options.tls = options.tls.with(side.cacert, side.cert.zip(side.key));
                 options
             }

@@ -149,11 +149,10 @@ pub struct Config {
     pub has_extensive_metrics: bool,
     /// A warning is logged if applying a batch of entries takes longer than this.
     pub warning_apply_duration: Duration,
-    /// The origins from which web pages may call the HTTP endpoints (CORS). An empty list allows all.
+    /// The origins from which web pages may call the member (CORS), besides its own.
     pub cors: Vec<String>,
-    /// If true, every request of a web page is refused, unless the page is the member's own or listed in
-    /// `cors`.
-    pub refuses_other_origins: bool,
+    /// The file with the admin token. `None` selects `admin.token` in the data directory.
+    pub admin_token_file: Option<PathBuf>,
     /// If true, `/metrics` on the client ports needs the role `root`.
     pub protects_metrics: bool,
     /// See [`Config::use_authority`].
@@ -280,7 +279,7 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     has_extensive_metrics: false,
     warning_apply_duration: Duration::from_millis(100),
     cors: Vec::new(),
-    refuses_other_origins: false,
+    admin_token_file: None,
     protects_metrics: false,
     authority: None,
     host_whitelist: Vec::new(),

@@ -25,6 +25,19 @@ fn three() -> Config {
 }
 
 #[test]
+fn a_demand_for_certificates_leaves_no_public_port_in_the_clear() {
+    let validate = |host: &str| {
+        let client_tls = Tls { trusted_ca_file: Some("ca.pem".into()), auto: true, ..Tls::default() };
+        let listen_client_urls = vec![Url::https("10.0.0.1", 2379), Url::http(host, 2378)];
+        Config { client_tls, listen_client_urls, ..Config::default() }.validate()
+    };
+    assert_eq!(validate("127.0.0.1"), Ok(()));
+    for host in ["10.0.0.1", "0.0.0.0"] {
+        assert!(validate(host).expect_err(host).to_string().contains("without a certificate"));
+    }
+}
+
+#[test]
 fn defaults_and_a_cluster_of_three_are_valid() {
     Config::default().validate().expect("defaults");
     three().validate().expect("three");

@@ -88,6 +88,16 @@ impl Tls {
         }
     }
 
+    /// Returns a flag that promises protection, without its prefix. All other such flags need one of these.
+    pub(super) fn protective_flag(&self) -> Option<&'static str> {
+        let flags = [
+            ("trusted-ca-file", self.trusted_ca_file.is_some()),
+            ("cert-file", self.cert_file.is_some()),
+            ("auto-tls", self.auto),
+        ];
+        flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag))
+    }
+
     /// Returns true if any flag is set.
     pub fn is_set(&self) -> bool {
         *self != Tls::default()

@@ -95,7 +95,54 @@ impl Config {
         if (self.client_tls.auto || self.peer_tls.auto) && self.self_signed_cert_validity == 0 {
             return Err(ConfigError::Zero { flag: "self-signed-cert-validity", usual: 1 });
         }
-        self.tls_policy.validate().map_err(|error| ConfigError::TlsPolicy(error.to_string()))
+        self.tls_policy.validate().map_err(|error| ConfigError::TlsPolicy(error.to_string()))?;
+        self.validate_protection()
+    }
+
+    /// Refuses the flags for TLS that would not protect what they promise.
+    fn validate_protection(&self) -> Result<(), ConfigError> {
+        let refuse = |flag: &str, why: String| Err(ConfigError::Tls { flag: flag.into(), why });
+        let ignored = |urls: &str| format!("it would be ignored: write https in {urls}, or remove the flag");
+        let listeners = self.listeners();
+        let secure = || listeners.iter().filter(|(_, urls)| urls.iter().any(Url::is_secure));
+        let has_secure_peers = self.listen_peer_urls.iter().any(Url::is_secure);
+        let has_authority = self.authority.is_some();
+        let name = |prefix: &str, flag| {
+            if has_authority { "authority-dir".into() } else { format!("{prefix}{flag}") }
+        };
+        if let Some(flag) = self.client_tls.protective_flag().filter(|_| secure().next().is_none()) {
+            return refuse(&name("", flag), ignored("--listen-client-urls"));
+        }
+        if let Some(flag) = self.peer_tls.protective_flag().filter(|_| !has_secure_peers) {
+            return refuse(&name("peer-", flag), ignored("--listen-peer-urls"));
+        }
+        if self.tls_policy != Default::default() && secure().next().is_none() && !has_secure_peers {
+            let flag = if self.tls_policy.cipher_suites.is_empty() {
+                "tls-min-version or --tls-max-version"
+            } else {
+                "cipher-suites"
+            };
+            return refuse(flag, ignored("a URL to listen on"));
+        }
+        // Under the cluster's own authority, clients need no certificates.
+        if self.client_tls.trusted_ca_file.is_none() || has_authority {
+            return Ok(());
+        }
+        // S3's ports ask for no certificate, and those for metrics serve no data.
+        if secure().all(|(flag, _)| ["listen-s3-urls", "listen-metrics-urls"].contains(flag)) {
+            return refuse("trusted-ca-file", ignored("--listen-client-urls"));
+        }
+        let is_public = |url: &&Url| url.bind_address().is_some_and(|address| !address.ip().is_loopback());
+        let urls = self.listen_client_urls.iter().chain(&self.listen_client_http_urls);
+        match urls.filter(|url| !url.is_secure()).find(is_public) {
+            Some(url) => refuse(
+                "trusted-ca-file",
+                format!(
+                    "{url} would serve every client without a certificate: write https, or a loopback address"
+                ),
+            ),
+            None => Ok(()),
+        }
     }
 
     fn validate_files(&self) -> Result<(), ConfigError> {

@@ -19,6 +19,9 @@ impl fmt::Debug for Directory {
         if self.has_closed_keyspaces {
             out.field("has_closed_keyspaces", &true);
         }
+        if self.has_open_keyspaces {
+            out.field("has_open_keyspaces", &true);
+        }
         if !self.recovery.is_empty() {
             out.field("recovery", &self.recovery);
         }

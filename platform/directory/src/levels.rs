@@ -49,6 +49,15 @@ pub const MAJORITY_CLOCK: u32 = 6;
 /// Members confirm that they have applied a change of access.
 pub const ACCESS_CALLS: u32 = 6;
 
+/// Keyspaces are closed unless an operator has opened them.
+pub const CLOSED_KEYSPACES: u32 = 8;
+
+/// A member can be asked to confirm with a keyspace's majority whether that has users of its own.
+pub const CONFIRMED_USERS: u32 = 8;
+
+/// A token can be ended, and members that sign tokens also know simple ones.
+pub const LOGOUT: u32 = 8;
+
 /// A keyspace finishes its transactions across groups before it is deleted.
 pub const KEYSPACE_RETIREMENT: u32 = 6;
 

@@ -22,6 +22,7 @@
 
 extern crate alloc;
 
+mod access;
 mod administration;
 mod balancing;
 mod caches;
@@ -87,6 +88,7 @@ pub struct Directory {
     /// The cluster's default number of replicas, if it has been set.
     replicas: Option<u32>,
     has_closed_keyspaces: bool,
+    has_open_keyspaces: bool,
     recovery: Recovery,
     caches: Caches,
     sharding: Sharding,
@@ -109,6 +111,7 @@ impl Default for Directory {
             store_id: None,
             replicas: None,
             has_closed_keyspaces: false,
+            has_open_keyspaces: false,
             recovery: Recovery::default(),
             caches: Caches::default(),
             sharding: Sharding::default(),
@@ -179,16 +182,6 @@ impl Directory {
     /// Returns the number of replicas that these settings ask for.
     pub fn replicas_for(&self, settings: &GroupSettings) -> usize {
         (if settings.replicas == 0 { self.default_replicas() } else { settings.replicas }) as usize
-    }
-
-    /// Returns true if keyspaces without users of their own require clients to log in as users of the
-    /// cluster. That applies only while the cluster's authentication is on.
-    pub fn has_closed_keyspaces(&self) -> bool {
-        self.has_closed_keyspaces
-    }
-
-    pub fn close_keyspaces(&mut self, is_closed: bool) {
-        self.has_closed_keyspaces = is_closed;
     }
 
     /// Returns a member's zone, if it has one.

@@ -271,6 +271,7 @@ impl Command {
         match self {
             Command::Level(level) => *level,
             Command::Load(_) => 4,
+            Command::Auth(change) if matches!(**change, AuthChange::LogOut { .. }) => crate::levels::LOGOUT,
             Command::Member(MemberChange::Voters { .. } | MemberChange::Policy(_)) => {
                 crate::levels::OBSERVERS
             }

@@ -156,6 +156,7 @@ layout!(enum AuthChange "users and roles: unknown change" {
     10 => RoleGrantPermission { role, permission },
     11 => RoleRevokePermission { role, range },
     12 => Authenticate { name, token, revision },
+    30 => LogOut { token },
     13 => Application(change),
     14 => UserAddVerifiers { name, password },
     15 => Batch { revision, changes in batched_changes },

@@ -242,6 +242,7 @@ impl<S: Storage> State<S> {
                 if is_large && self.meta.level < levels::OBSERVERS && *level >= levels::OBSERVERS {
                     Arc::make_mut(&mut self.meta.members).inherit_voters();
                 }
+                self.keep_keyspaces_open(*level);
                 self.meta.level = self.meta.level.max(*level);
                 self.begin_generations();
                 Ok(Outcome::Level)
@@ -280,6 +281,9 @@ impl<S: Storage> State<S> {
         if let AuthChange::Authenticate { name, token, revision } = change {
             return self.meta.auth.authenticate(name, token, *revision, index);
         }
+        if let AuthChange::LogOut { .. } = change {
+            return Ok(Outcome::Auth);
+        }
         if let AuthChange::Application(change) = change {
             return self.change_application(change);
         }
@@ -306,6 +310,9 @@ impl<S: Storage> State<S> {
         }
         let last_id = directory.last_id();
         directory.change(change, &voters)?;
+        if *change == DirectoryChange::CloseKeyspaces(false) && self.meta.level >= levels::CLOSED_KEYSPACES {
+            directory.open_keyspaces();
+        }
         if self.meta.auth.applications().has_excess_bucket(&directory, last_id) {
             return Err(Error::TooManyKeyspaces);
         }

@@ -189,6 +189,7 @@ const ADMINISTRATION: u8 = 14;
 const TRASH: u8 = 15;
 const APPLICATIONS: u8 = 16;
 const EVENTS: u8 = 17;
+const OPEN_KEYSPACES: u8 = 18;
 const SHARDING: u8 = 90;
 const VOTING: u8 = 40;
 const BALANCING: u8 = 50;
@@ -228,14 +229,7 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     if let Some(directory) = &meta.directory {
         put_later_parts(&mut out, directory);
     }
-    if !meta.auth.applications().is_empty() {
-        out.u8(APPLICATIONS);
-        meta.auth.applications().encode(&mut out);
-    }
-    if let Some(events) = &meta.events {
-        out.u8(EVENTS);
-        events.encode(&mut out);
-    }
+    put_access_and_events(&mut out, meta);
     if *meta.members.voting() != Default::default() {
         out.u8(VOTING);
         meta.members.voting().encode(&mut out);
@@ -253,6 +247,20 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         directory.erasure().encode(&mut out);
     }
     out.into_bytes()
+}
+
+fn put_access_and_events(out: &mut Writer, meta: &Meta) {
+    if !meta.auth.applications().is_empty() {
+        out.u8(APPLICATIONS);
+        meta.auth.applications().encode(out);
+    }
+    if let Some(events) = &meta.events {
+        out.u8(EVENTS);
+        events.encode(out);
+    }
+    if meta.directory.as_ref().is_some_and(|it| it.has_open_keyspaces()) {
+        out.u8(OPEN_KEYSPACES);
+    }
 }
 
 /// Writes the parts of the directory that were added from level 5 on.
@@ -327,6 +335,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             STORE_ID => directory_of(&mut meta).identify_store(input.u64()?),
             REPLICAS => directory_of(&mut meta).set_default_replicas(input.u32()?),
             CLOSED_KEYSPACES => directory_of(&mut meta).close_keyspaces(true),
+            OPEN_KEYSPACES => directory_of(&mut meta).open_keyspaces(),
             RECOVERY => directory_of(&mut meta).set_recovery(Decode::decode(&mut input)?),
             CACHES => directory_of(&mut meta).set_caches(Decode::decode(&mut input)?),
             SHARDING => directory_of(&mut meta).set_sharding(Decode::decode(&mut input)?),

@@ -23,6 +23,9 @@ use crate::{Process, TIMEOUT, ports, raw, wait_until};
 /// How long to wait for the metrics of a member before requesting them again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
+pub const ADMIN_TOKEN_VARIABLE: &str = "QUORATE_ADMIN_TOKEN_FILE";
+pub const ADMIN_TOKEN: &str = include_str!("../admin.token").trim_ascii();
+
 /// The configuration of a cluster.
 #[derive(Clone, Debug)]
 pub struct Setup {
@@ -439,9 +442,11 @@ impl Drop for Cluster {
     }
 }
 
-/// Returns a command for the binary, without etcd's variables from the environment.
+/// Returns a command for the binary, without etcd's variables from the environment. Members and commands
+/// share one admin token.
 pub fn bare(binary: &Path) -> Command {
     let mut command = Command::new(binary);
+    command.env(ADMIN_TOKEN_VARIABLE, concat!(env!("CARGO_MANIFEST_DIR"), "/admin.token"));
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("ETCD") {
             command.env_remove(name);

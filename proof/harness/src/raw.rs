@@ -18,6 +18,11 @@ const CALL: Duration = Duration::from_secs(20);
 /// Creates a client of this endpoint. It connects at the first call, and waits no longer than [`TIMEOUT`] for
 /// an answer, or for the first message of a stream.
 pub fn at(endpoint: &str) -> Raw {
+    stranger(endpoint).with(quorate_api::metadata::ADMIN_TOKEN, crate::cluster::ADMIN_TOKEN)
+}
+
+/// Like [`at`], without the admin token.
+pub fn stranger(endpoint: &str) -> Raw {
     let endpoint = Endpoint::from_shared(endpoint.to_owned()).expect("an endpoint");
     Raw::new(endpoint.connect_timeout(Duration::from_secs(5)).timeout(TIMEOUT).connect_lazy())
 }

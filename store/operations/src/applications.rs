@@ -106,7 +106,7 @@ async fn check_new(
         return Ok(true);
     }
     auth.applications().check_vacancy(new).map_err(refusal)?;
-    if !auth.is_enabled() || !cluster.directory().has_closed_keyspaces() {
+    if !auth.is_enabled() || !cluster.directory().are_keyspaces_closed(cluster.node.level.get()) {
         return Err(refusal(quorate_kv::Error::Application(Refusal::Unprotected)));
     }
     let why = || format!("quorate: the application would own {:.500}: {remedy}", others.join(", "));

@@ -28,7 +28,8 @@ fn plan(registry: &Registry, directory: &Directory, authentication: bool) -> pb:
         groups.into_iter().map(|(name, kind)| pb::SavedGroup { name: name.into(), kind: Some(kind) });
     let settings = pb::SavedSettings {
         replicas: directory.chosen_replicas().unwrap_or(0),
-        closed_keyspaces: directory.has_closed_keyspaces(),
+        closed_keyspaces: directory.has_closed_keyspaces()
+            || authentication && !directory.has_open_keyspaces(),
         authentication,
         store_id: directory.store_id().unwrap_or(0),
         trash_retention_ms: directory.administration().trash_retention_ms,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_admin::{Api, Need, Route, detail};
+use quorate_admin::{Api, Need, Reach, Route, detail};
 use quorate_api::proto::quorate as pb;
 
 use crate::activity::Activity;
@@ -68,39 +68,40 @@ pub const APIS: &[Api] = &[
 ];
 
 const TRANSACTIONS: &[Route] = &[
-    Route::new("TransactionCommit", "transaction/commit").need(Need::User).write(),
-    Route::new("TransactionList", "transaction/list"),
+    Route::new("TransactionCommit", "transaction/commit").need(Need::User).reach(Reach::Named).write(),
+    Route::new("TransactionList", "transaction/list").open(),
 ];
 
-const ACTIVITY: &[Route] = &[Route::new("ActivityList", "node/activity").for_learners()];
+const ACTIVITY: &[Route] = &[Route::new("ActivityList", "node/activity").open().for_learners()];
 
 const BACKUPS: &[Route] = &[
-    Route::new("BackupPlan", ""),
+    Route::new("BackupPlan", "").open(),
     Route::new("SettingsRestore", "").event("restore settings", detail!()),
-    Route::new("BackupRecord", "").event("backup", detail!(|it: pb::BackupRecordRequest| run(it))),
-    Route::new("KeyspaceSave", ""),
+    Route::new("BackupRecord", "").open().event("backup", detail!(|it: pb::BackupRecordRequest| run(it))),
+    Route::new("KeyspaceSave", "").reach(Reach::Named),
     Route::new("KeyspaceRestore", "").late_outcome().event("restore keyspace", detail!()),
     Route::new("BucketHold", ""),
     Route::new("BucketSave", ""),
     Route::new("BlobSave", ""),
-    Route::new("BucketRestore", "").event(
+    Route::new("BucketRestore", "").reach(Reach::Logins).event(
         "restore bucket",
         detail!(|it: pb::BucketRestoreRequest| (it.step() == BUCKET_BEGINS).then(|| it.bucket.clone())),
     ),
     Route::new("BlobsMissing", ""),
     Route::new("BlobRestore", ""),
     Route::new("BucketLosses", ""),
-    Route::new("TopicsPlan", ""),
-    Route::new("OffsetsSave", ""),
-    Route::new("RangeSave", ""),
-    Route::new("SegmentSave", ""),
+    Route::new("TopicsPlan", "").open(),
+    Route::new("OffsetsSave", "").open(),
+    Route::new("RangeSave", "").open(),
+    Route::new("SegmentSave", "").open(),
     Route::new("TopicRestore", "")
+        .open()
         .event("restore topic", detail!(|it: pb::TopicRestoreRequest| restored_topic(it))),
-    Route::new("RangeRestore", ""),
+    Route::new("RangeRestore", "").open(),
 ];
 
 const BALANCING: &[Route] = &[
-    Route::new("BalancingGet", "balance/get"),
+    Route::new("BalancingGet", "balance/get").open(),
     Route::new("BalancingSwitch", "balance/switch").event(
         "balance",
         detail!(|it: pb::BalancingSwitchRequest| String::from(if it.off { "off" } else { "on" })),
@@ -109,7 +110,7 @@ const BALANCING: &[Route] = &[
         .event("balance", detail!(|it: pb::BalancingLimitRequest| format!("rate={}", it.rate_bytes))),
 ];
 
-const EVENTS: &[Route] = &[Route::new("EventList", "events/list").for_learners()];
+const EVENTS: &[Route] = &[Route::new("EventList", "events/list").open().for_learners()];
 
 const ENROLLMENT: &[Route] = &[
     Route::new("AuthorityGet", "cluster/authority").need(Need::Nothing),
@@ -119,13 +120,13 @@ const ENROLLMENT: &[Route] = &[
 ];
 
 const VOTERS: &[Route] = &[
-    Route::new("VotersGet", "voters/get").for_learners(),
+    Route::new("VotersGet", "voters/get").open().for_learners(),
     Route::new("VotersSet", "voters/set")
         .event("voters", detail!(|it: pb::VotersSetRequest| it.policy.clone())),
 ];
 
 const TRASH: &[Route] = &[
-    Route::new("TrashList", "trash/list"),
+    Route::new("TrashList", "trash/list").open(),
     Route::new("TrashRestore", "trash/restore").event(
         "trash restore",
         detail!(|it: pb::TrashRestoreRequest| format!("{}/{} replace={}", it.kind, it.name, it.replace)),
@@ -140,7 +141,7 @@ const APPLICATIONS: &[Route] = &[
     Route::new("ApplicationCreate", "app/create")
         .write()
         .event("app create", detail!(|it: pb::ApplicationCreateRequest| it.name.clone())),
-    Route::new("ApplicationList", "app/list"),
+    Route::new("ApplicationList", "app/list").open(),
     Route::new("ApplicationGet", "app/get"),
     Route::new("ApplicationEnvironment", "app/environment")
         .event("app env", detail!(|it: pb::ApplicationEnvironmentRequest| it.name.clone())),

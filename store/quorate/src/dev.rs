@@ -95,6 +95,8 @@ pub(crate) struct Dev {
     command: Vec<OsString>,
 }
 
+const EXAMPLES: &str = "\nTry, from another terminal:";
+
 /// Runs `quorate dev`. Returns the exit code.
 pub(crate) fn main(dev: &Dev) -> u8 {
     if let Err(why) = logging::start(dev.log_level.into(), LogFormat::Console, &[LogTarget::Stderr]) {
@@ -186,6 +188,12 @@ fn move_members(configs: &mut [Config]) -> Result<(), String> {
     Ok(())
 }
 
+/// All members share one admin token, so that a command may use any of them.
+fn admin_token_file(home: &Path) -> PathBuf {
+    let file = crate::flags::admin_token_file().unwrap_or_else(|| home.join("admin.token"));
+    std::path::absolute(&file).unwrap_or(file)
+}
+
 impl Dev {
     /// Returns the configuration of each member. `found` lists the members whose data is in `home`; it is
     /// empty for a new cluster.
@@ -215,6 +223,7 @@ impl Dev {
             // Several members share a disk here and write little, so small log segments are enough.
             wal_segment_bytes: 16 << 20,
             nodes_in_process: nodes.len(),
+            admin_token_file: Some(admin_token_file(home)),
             first_client_port: Some(self.client_port),
             ..Config::default()
         };
@@ -240,6 +249,8 @@ impl Dev {
             nodes.iter().map(|(config, _)| config.advertise_client_urls[0].to_string()).collect();
         let mut variables = certificates.map(Certificates::variables).unwrap_or_default();
         variables.push(("ETCDCTL_ENDPOINTS", Some(urls.join(",").into())));
+        let token_file = nodes.first().and_then(|(config, _)| config.admin_token_file.clone());
+        variables.push((crate::flags::ADMIN_TOKEN_VARIABLE, token_file.map(Into::into)));
         let server = nodes.first().and_then(|(config, _)| kafka::bootstrap_server(config));
         variables.push(("QUORATE_KAFKA_SERVER", server.map(Into::into)));
         variables.push(("REDIS_URL", std::env::var_os("REDIS_URL").or(cache_urls.first().map(Into::into))));
@@ -276,7 +287,15 @@ impl Dev {
                 leads: node.leader() == Some(node.id()),
             })
             .collect();
-        self.announcement(&format!("{} ({})", home.path().display(), home.fate()), &rows, certificates)
+        let data = format!("{} ({})", home.path().display(), home.fate());
+        let variable =
+            format!("{}={}", crate::flags::ADMIN_TOKEN_VARIABLE, admin_token_file(home.path()).display());
+        let text = self.announcement(&data, &rows, certificates);
+        text.replacen(
+            EXAMPLES,
+            &format!("\nTo administer buckets and caches: export {variable}\n{EXAMPLES}"),
+            1,
+        )
     }
 
     fn announcement(&self, data: &str, rows: &[Row], certificates: Option<&Certificates>) -> String {
@@ -309,7 +328,7 @@ impl Dev {
         };
         let _ = write!(
             out,
-            "\nTry, from another terminal:\n\n  {program} put greeting hello{option}\n  \
+            "{EXAMPLES}\n\n  {program} put greeting hello{option}\n  \
              {program} get greeting{option}\n\n"
         );
         if let Some(name) = self.keyspaces.first() {

@@ -153,6 +153,20 @@ pub(crate) fn from_file(path: &str, overrides: &[(String, String)]) -> Result<Va
     Ok(values)
 }
 
+/// The file of the admin token, for members and for commands.
+pub(crate) const ADMIN_TOKEN_VARIABLE: &str = "QUORATE_ADMIN_TOKEN_FILE";
+
+pub(crate) fn admin_token_file() -> Option<std::path::PathBuf> {
+    std::env::var_os(ADMIN_TOKEN_VARIABLE).filter(|path| !path.is_empty()).map(Into::into)
+}
+
+/// Returns true if the flag restricts who may connect, or who can listen.
+fn is_protective(name: &str) -> bool {
+    ["cert-", "key-file", "trusted-ca", "crl-", "tls", "cipher", "authority", "whitelist", "protect-"]
+        .iter()
+        .any(|part| name.contains(part))
+}
+
 /// Splits an argument into name and inline value.
 fn split(word: &str) -> Result<(&str, Option<&str>), FlagError> {
     if ["gateway", "grpc-proxy"].contains(&word) {
@@ -188,6 +202,15 @@ impl Values {
     /// Reads `--config-file`, whose settings replace all others.
     fn replaced_by_file(self) -> Result<Values, FlagError> {
         let mut values = file::read(self.get("config-file"))?;
+        for (name, value) in self.set.iter().filter(|(name, _)| is_protective(name)) {
+            let differs = |flag: &Flag| {
+                [flag.default, values.get(flag.name)].iter().all(|other| !flag.kind.same(value, other))
+            };
+            if find(name).is_some_and(differs) {
+                let why = "--config-file replaces all flags and variables, so this protection would be ignored: move it into the file";
+                return Err(FlagError::Unsupported { flag: format!("--{name}"), why: why.into() });
+            }
+        }
         let ignored: Vec<String> =
             self.set.keys().filter(|name| **name != "config-file").map(|name| format!("--{name}")).collect();
         if !ignored.is_empty() {

@@ -19,6 +19,11 @@ export class Scope {
       this.logout();
       void this.session.start();
     };
+    this.api.onAdminTokenNeeded = () => {
+      if (this.session.needsLogin) return;
+      this.session.wantsAdminToken = true;
+      this.logout();
+    };
     this.onLogout = () => {};
     /** The pages that were opened. @type {Map<string, import('../services.js').Page<any>>} */
     this.pages = new Map();

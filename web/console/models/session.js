@@ -9,7 +9,7 @@ import { forget, read, write } from "../stored.js";
 
 /** @typedef {import('../ranges.js').Range} Range */
 /** @typedef {{ isRoot: boolean, permissions: import('../api.js').Answer[] }} Rights */
-/** @typedef {{ user: string, token: string, isClosed: boolean } & Rights} Login */
+/** @typedef {{ user: string, token: string, isClosed: boolean, isAdminToken?: boolean } & Rights} Login */
 
 /** The beginning of the names under which the tab keeps logins. */
 const KEPT = "login/";
@@ -29,6 +29,8 @@ export class Session {
     this.hasUsers = false;
     /** The keyspace requires the cluster's users. This is known after a login. */
     this.isClosed = false;
+    /** There are no users, but a page has been refused for lack of the member's admin token. */
+    this.wantsAdminToken = false;
     this.isReady = false;
     this.user = "";
     this.isRoot = true;
@@ -40,7 +42,7 @@ export class Session {
   }
 
   get needsLogin() {
-    return this.hasUsers && this.user === "";
+    return (this.hasUsers || this.wantsAdminToken) && this.user === "";
   }
 
   /** Find out whether anybody has to log in. */
@@ -49,7 +51,8 @@ export class Session {
       this.hasUsers = await this.#asksForUser();
       const kept = read(this.#place, "sessionStorage");
       if (!this.hasUsers) this.#allow(true, [EVERYTHING], [EVERYTHING]);
-      else if (kept) this.#enter(JSON.parse(kept));
+      const login = kept && JSON.parse(kept);
+      if (login && this.hasUsers !== Boolean(login.isAdminToken)) this.#enter(login);
       this.isReady = true;
       this.error = "";
     } catch (error) {
@@ -68,8 +71,10 @@ export class Session {
       const { token } = await this.api.call("auth/authenticate", { name, password }, AbortSignal.timeout(60_000));
       this.api.token = token;
       const { cluster_users: isClosed = false } = await this.api.call("auth/status");
-      const rights = await (isClosed ? this.#askClusterRights(name) : askRights(this.api, name));
-      const login = { user: name, token, isClosed, ...rights };
+      const isAdminToken = !this.hasUsers;
+      const ask = () => (isClosed ? this.#askClusterRights(name) : askRights(this.api, name));
+      const rights = isAdminToken ? { isRoot: true, permissions: [] } : await ask();
+      const login = { user: name, token, isClosed, isAdminToken, ...rights };
       // Only now does the page leave the login form, so that its views are built with the user's rights.
       this.#enter(login);
       write(this.#place, JSON.stringify(login), "sessionStorage");
@@ -84,13 +89,25 @@ export class Session {
     write(this.#place, "", "sessionStorage");
     this.api.token = "";
     this.user = "";
-    this.#allow(false, [], []);
+    if (this.hasUsers) this.#allow(false, [], []);
     this.changed();
   }
 
-  /** Forget the logins of all keyspaces, also those from before a reload. */
-  static forgetAll() {
-    forget(KEPT);
+  /**
+   * Forget the logins of all keyspaces, also those from before a reload, and end their tokens on the members.
+   *
+   * @param {Api[]} open those of the open keyspaces, whose logins the browser may have refused to keep
+   * @returns {Promise<string>} why a token may still be valid, or nothing
+   */
+  static async endAll(open) {
+    const logins = new Map(forget(KEPT).map(([keyspace, login]) => [JSON.parse(login).token, keyspace]));
+    for (const { token, keyspace } of open) if (token !== "") logins.set(token, keyspace);
+    const ends = [...logins].map(([token, keyspace]) =>
+      Object.assign(new Api(), { token, keyspace })
+        .change("auth/logout", {})
+        .then(() => "", (error) => (error instanceof Failure && error.isLoggedOut ? "" : reason(error))),
+    );
+    return (await Promise.all(ends)).find(Boolean) ?? "";
   }
 
   /** @param {Uint8Array} key */

@@ -53,6 +53,9 @@ export const en = {
     password: "Password",
     submit: "Log in",
     logout: "Log out",
+    whyAdminToken: "This needs the member’s admin token. Log in as root, with the content of its file admin.token as the password.",
+    leave: "Go on without it",
+    notEnded: (/** @type {string} */ why) => `The login may stay valid on the members until it expires: ${why}`,
   },
 
   verdict: {

@@ -47,6 +47,9 @@ export const zh = {
     password: "密码",
     submit: "登录",
     logout: "退出",
+    whyAdminToken: "此操作需要该成员的管理令牌。请以 root 登录，密码为其 admin.token 文件的内容。",
+    leave: "不使用令牌继续",
+    notEnded: (/** @type {string} */ why) => `该登录在过期前可能仍在成员上有效：${why}`,
   },
 
   verdict: {

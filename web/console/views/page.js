@@ -44,7 +44,7 @@ function controls(console) {
     {},
     scope.keyspace !== "" &&
       h("span.who", {}, `${words.keyspace} ${scope.keyspace} `, button(words.leave, () => console.openKeyspace(""))),
-    user !== "" && h("span.who", {}, `${user} `, button(words.login.logout, () => console.logout())),
+    user !== "" && h("span.who", {}, `${user} `, button(words.login.logout, () => void console.logout())),
     button(words.otherLanguage, () => console.switchLanguage(), { class: "plain" }),
     button(words.theme[theme], () => console.switchTheme(), { class: "plain", title: words.themeHint }),
   );

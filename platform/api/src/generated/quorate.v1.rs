@@ -2682,6 +2682,10 @@ pub struct KeyspaceAccessSetResponse {
     #[prost(uint64, repeated, tag = "1")]
     pub unconfirmed: ::prost::alloc::vec::Vec<u64>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogOutRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogOutResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketSetRequest {
     #[prost(string, tag = "1")]
@@ -4038,18 +4042,22 @@ pub mod access_server {
 
     rpc!(Unary, "/quorate.v1.Access/KeyspaceAccessGet", KeyspaceAccessGetRequest => KeyspaceAccessGetResponse);
     rpc!(Unary, "/quorate.v1.Access/KeyspaceAccessSet", KeyspaceAccessSetRequest => KeyspaceAccessSetResponse);
+    rpc!(Unary, "/quorate.v1.Access/LogOut", LogOutRequest => LogOutResponse);
 
     #[tonic::async_trait]
     pub trait Access: Send + Sync + 'static {
         async fn keyspace_access_get(&self, request: Request<KeyspaceAccessGetRequest>) -> RpcResult<KeyspaceAccessGetResponse>;
         /// Closes or opens all keyspaces without users of their own, also those that are created later.
         async fn keyspace_access_set(&self, request: Request<KeyspaceAccessSetRequest>) -> RpcResult<KeyspaceAccessSetResponse>;
+        /// Ends the call's own token on all members, with its streams. Every keyspace serves this, to every user.
+        async fn log_out(&self, request: Request<LogOutRequest>) -> RpcResult<LogOutResponse>;
     }
 
     pub fn dispatch(service: std::sync::Arc<impl Access>, call: Call) -> ResponseFuture {
         match call.method() {
             "KeyspaceAccessGet" => call.unary(|request| async move { service.keyspace_access_get(request).await }),
             "KeyspaceAccessSet" => call.unary(|request| async move { service.keyspace_access_set(request).await }),
+            "LogOut" => call.unary(|request| async move { service.log_out(request).await }),
             _ => call.unknown(),
         }
     }

@@ -103,7 +103,7 @@ impl Refusal {
             Refusal::InProgress => "the application is being deleted or restored",
             Refusal::TooMany => "a cluster has at most 1,000 applications, and each at most 100 grants",
             Refusal::Unprotected => {
-                "applications need authentication in all keyspaces: see `quorate auth enable --all-keyspaces`"
+                "applications need authentication in all keyspaces: see `quorate auth enable` and `quorate auth keyspaces`"
             }
         }
     }

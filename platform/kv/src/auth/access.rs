@@ -16,6 +16,9 @@ use crate::application::{Application, LOGIN_PREFIX, Privilege, Resource};
 use crate::command::{Command, DeleteRange, KeyRange, Op, Put, Txn};
 use crate::span::{End, Span};
 
+/// With a keyspace's name after it, the role that admits a user to the keyspace of an application.
+const KEYSPACE_ROLE: &str = "keyspace/";
+
 /// The identity on whose behalf a command is executed, or the state is read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Principal {
@@ -229,13 +232,35 @@ impl Auth {
     ///
     /// # Errors
     /// Returns [`Error::PermissionDenied`] for an application without a right to the keyspace. A login that
-    /// has been revoked gets the same error, although its token may still be well signed.
+    /// has been revoked gets the same error, although its token may still be well signed. So does a user in
+    /// the keyspace of an application, without the role `root` or `keyspace/NAME`.
     pub fn in_keyspace(&self, principal: Principal, keyspace: &str) -> Result<Principal, Error> {
         let Some(application) = self.application_of(&principal) else {
-            return allow(!self.is_application(&principal)).map(|()| principal);
+            return allow(!self.is_application(&principal) && self.is_admitted(&principal, keyspace))
+                .map(|()| principal);
         };
         let privilege = application.privilege(Resource::Keyspace, keyspace);
         privilege.map(Principal::Application).ok_or(Error::PermissionDenied)
+    }
+
+    /// A role's keys were not granted for the keyspace of an application, which may not have existed then.
+    fn is_admitted(&self, principal: &Principal, keyspace: &str) -> bool {
+        let Principal::User { name, .. } = principal else { return true };
+        let names_it = |role: &Arc<str>| role.strip_prefix(KEYSPACE_ROLE) == Some(keyspace);
+        self.applications.named(keyspace).is_none()
+            || self.user_named(name).is_some_and(|user| user.is_root() || user.roles.iter().any(names_it))
+    }
+
+    /// Returns the principal with the rights that it has now. That is for a stream, which outlives its token.
+    ///
+    /// # Errors
+    /// Fails if the user has been deleted, or has got another password, since it was authenticated.
+    pub fn renew(&self, principal: &Principal) -> Result<Principal, Error> {
+        let Principal::User { name, revision } = principal else { return Ok(principal.clone()) };
+        if *revision < self.user_named(name).ok_or(Error::PermissionDenied)?.password_revision {
+            return Err(Error::AuthRevisionOld);
+        }
+        Ok(Principal::User { name: name.clone(), revision: self.revision })
     }
 
     /// Returns true if the principal is the login of an application, or may have been one.

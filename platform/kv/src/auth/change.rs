@@ -67,6 +67,10 @@ pub enum AuthChange {
         /// The auth revision at which the host verified the client's password.
         revision: u64,
     },
+    /// Makes all members forget a token. Requires level 8.
+    LogOut {
+        token: Secret,
+    },
     /// Requires level 7.
     Application(ApplicationChange),
     /// Adds SCRAM verifiers to a password, provided that its hash is still the one in `password`. Logins and
@@ -97,7 +101,7 @@ impl AuthChange {
 
     /// Returns true if anyone may send this command, without any permission.
     pub fn is_for_all(&self) -> bool {
-        matches!(self, AuthChange::Authenticate { .. })
+        matches!(self, AuthChange::Authenticate { .. } | AuthChange::LogOut { .. })
     }
 }
 
@@ -128,6 +132,8 @@ impl Auth {
             AuthChange::RoleRevokePermission { role, range } => self.revoke_permission(role, range)?,
             // `Auth::authenticate` handles this command. The command changes no state.
             AuthChange::Authenticate { .. } => return Ok(()),
+            // Only the host knows tokens.
+            AuthChange::LogOut { .. } => return Ok(()),
             // The state handles this command, which also changes the directory.
             AuthChange::Application(_) => return Ok(()),
             AuthChange::UserAddVerifiers { name, password } => return self.add_verifiers(name, password),
@@ -170,7 +176,10 @@ impl Auth {
         for change in changes {
             match change {
                 // These concern more than users and roles.
-                AuthChange::Disable | AuthChange::Authenticate { .. } | AuthChange::Application(_) => {
+                AuthChange::Disable
+                | AuthChange::Authenticate { .. }
+                | AuthChange::LogOut { .. }
+                | AuthChange::Application(_) => {
                     return Err(Error::InvalidAuthManagement);
                 }
                 AuthChange::RoleGrantPermission { role, permission } if permission.range.is_acl() => {

@@ -4,6 +4,10 @@
 //! permissions cannot change between the check and the read. While authentication is off, either check costs
 //! one comparison.
 
+use alloc::sync::Arc;
+
+use quorate_directory::{Directory, levels};
+
 use super::State;
 use crate::Error;
 use crate::auth::{Access, Auth, Principal};
@@ -13,6 +17,30 @@ use crate::record::LeaseId;
 use crate::storage::Storage;
 
 impl<S: Storage> State<S> {
+    /// Returns true if the keyspaces without users of their own require those of this one, which must be the
+    /// default keyspace.
+    pub fn closes_keyspaces(&self) -> bool {
+        let is_closing = |directory: &Directory| directory.are_keyspaces_closed(self.meta.level);
+        self.meta.auth.is_enabled()
+            && self.meta.directory.as_deref().map_or_else(|| is_closing(&Directory::default()), is_closing)
+    }
+
+    /// Prepares the rise to `level`. Below level 8, only the event log tells that an operator has opened the
+    /// keyspaces.
+    pub(super) fn keep_keyspaces_open(&mut self, level: u32) {
+        if self.meta.level >= levels::CLOSED_KEYSPACES || level < levels::CLOSED_KEYSPACES {
+            return;
+        }
+        let mut events = self.meta.events.iter().flat_map(|log| log.iter());
+        let last = events.rfind(|(_, event)| event.action == "auth keyspaces");
+        let was_opened = last.is_some_and(|(_, event)| event.detail == "open" && !event.is_uncertain);
+        if let Some(directory) =
+            self.meta.directory.as_mut().filter(|it| was_opened && !it.has_closed_keyspaces())
+        {
+            Arc::make_mut(directory).open_keyspaces();
+        }
+    }
+
     /// Executes [`State::range`] on behalf of a principal.
     ///
     /// # Errors

@@ -16,13 +16,14 @@ const UNPROTECTED: Error = Error::Application(Refusal::Unprotected);
 
 impl<S: Storage> State<S> {
     pub(super) fn change_application(&mut self, change: &ApplicationChange) -> Result<Outcome, Error> {
-        let is_protected =
-            |directory: &&Directory| directory.has_closed_keyspaces() && self.meta.auth.is_enabled();
-        let before = self.meta.directory.as_deref().filter(is_protected).ok_or(UNPROTECTED)?;
-        let mut directory = before.clone();
+        if !self.closes_keyspaces() {
+            return Err(UNPROTECTED);
+        }
+        let mut directory = self.meta.directory.as_deref().map_or_else(Directory::default, Directory::clone);
+        directory.close_keyspaces(true);
         let mut applications = Applications::clone(self.meta.auth.applications());
         applications.change(change, &mut directory)?;
-        if directory != *before {
+        if self.meta.directory.as_deref() != Some(&directory) {
             self.meta.directory = Some(Arc::new(directory));
         }
         Arc::make_mut(&mut self.meta.auth).set_applications(applications);

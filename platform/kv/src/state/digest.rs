@@ -275,6 +275,9 @@ impl Fnv {
         if directory.has_closed_keyspaces() {
             self.raw(&[1]);
         }
+        if directory.has_open_keyspaces() {
+            self.raw(&[2]);
+        }
         directory.recovery().lost.iter().for_each(|member| self.number(*member as i64));
         for (id, rebuild) in &directory.recovery().rebuilds {
             [u64::from(*id), rebuild.member, rebuild.index].into_iter().for_each(|it| self.number(it as i64));

@@ -327,3 +327,39 @@ fn an_acl_covers_names_but_no_keys() {
         assert_eq!(world.apply(&user, Command::Put(put(&key))), Err(Error::PermissionDenied));
     }
 }
+
+#[test]
+fn level_8_closes_the_keyspaces_unless_an_operator_has_opened_them() {
+    let opening = |nonce, detail: &str| {
+        let event = ClusterEvent {
+            nonce,
+            action: "auth keyspaces".into(),
+            detail: detail.into(),
+            ..ClusterEvent::default()
+        };
+        Command::Events(vec![event])
+    };
+    let set = |is_closed| Command::Keyspace(DirectoryChange::CloseKeyspaces(is_closed));
+    for (commands, is_closed) in [
+        (vec![], false),
+        (vec![Command::Level(8)], true),
+        (vec![set(false), opening(1, "open"), Command::Level(8)], false),
+        (vec![set(false), opening(1, "open"), set(true), Command::Level(8)], true),
+        (vec![Command::Level(8), set(false), Command::Level(8)], false),
+        (vec![Command::Level(8), set(false), set(true)], true),
+    ] {
+        let members = [Member { id: 1, ..Member::default() }];
+        let mut state = State::found(MemoryStorage::default(), members, Default::default());
+        let changes = [
+            AuthChange::UserAdd { name: ROOT.into(), password: None },
+            AuthChange::UserGrantRole { user: ROOT.into(), role: ROOT.into() },
+            AuthChange::Enable,
+        ];
+        let enabling = changes.map(|change| Command::Auth(Box::new(change)));
+        for command in [Command::Level(7)].iter().chain(&enabling).chain(&commands) {
+            let index = state.meta().applied_index + 1;
+            state.apply_by(&Principal::Node, index, (1, 1), command).outcome.expect("applied");
+        }
+        assert_eq!(state.closes_keyspaces(), is_closed, "{commands:?}");
+    }
+}

@@ -50,7 +50,7 @@ fn prepared(setup: Setup) -> Cluster {
 }
 
 fn close(cluster: &Cluster) {
-    cluster.ok(0, &words("auth enable --all-keyspaces"));
+    cluster.ok(0, &words("auth enable"));
 }
 
 async fn log_in(raw: &Raw, name: &str) -> Raw {
@@ -189,6 +189,61 @@ async fn streams_from_before_the_closing_get_nothing_more() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn etcds_own_call_closes_all_keyspaces() {
+    let cluster = prepared(Setup::new(crate::common::program(), 1));
+    cluster.ok(0, &words("user grant-role root root"));
+    cluster.raw(0).call(pb::AuthEnableRequest {}).await.expect("enabled");
+    root(&cluster, "keyspace create later");
+    for line in ["get k --keyspace t", "put k v --keyspace later", "user add root:mine --keyspace t"] {
+        assert!(said(&cluster, 0, line).contains(NO_USER), "{line}");
+    }
+}
+
+#[test]
+fn metrics_name_keyspaces_only_to_root_and_on_their_own_port() {
+    let mut cluster = prepared(Setup::new(crate::common::program(), 1));
+    cluster.launch_monitored(0);
+    cluster.await_ready(0);
+    cluster.ok(0, &words("keyspace create private"));
+    close(&cluster);
+    let endpoint = cluster.endpoint(0);
+    let metrics = |user: &str, keyspace: &str| {
+        let login = format!(r#"{{"name":"{user}","password":"secret"}}"#);
+        let answer = crate::http::post(&endpoint, "/v3/auth/authenticate", &login).body;
+        let answer: serde_json::Value = serde_json::from_str(&answer).expect("JSON");
+        let token = answer["token"].as_str().map(|token| format!("Authorization: {token}\r\n"));
+        let headers = format!("quorate-keyspace: {keyspace}\r\n{}", token.unwrap_or_default());
+        ask(&endpoint, "GET /metrics", &headers, b"").body
+    };
+    for (user, keyspace) in
+        [("nobody", "default"), ("nobody", "t"), ("alice", "default"), ("root", "default")]
+    {
+        let text = metrics(user, keyspace);
+        assert!(text.contains("etcd_server_has_leader"), "{user}: {text}");
+        assert_eq!(text.contains("private"), user == "root", "{user} in {keyspace}");
+    }
+    assert!(crate::http::get(&cluster.spare_url(0), "/metrics").body.contains("private"));
+}
+
+#[test]
+fn a_keyspaces_port_refuses_a_request_for_another_keyspace() {
+    let cluster =
+        prepared(Setup::new(crate::common::program(), 1).flag("--keyspace-domain=etcd.example.org"));
+    let port = free_ports(1);
+    cluster.ok(0, &words(&format!("keyspace set t --port {port}")));
+    cluster.ok(0, &words("keyspace create scratch"));
+    let at = format!("--endpoints 127.0.0.1:{port}");
+    ok(&words(&format!("put k v --keyspace t {at}")));
+    for other in ["scratch", "default", "absent"] {
+        let why = refused(&words(&format!("del k --keyspace {other} {at}")), 1);
+        assert!(why.contains("use the cluster's client port"), "{why}");
+    }
+    let line = "POST http://scratch.etcd.example.org/v3/kv/deleterange";
+    assert_eq!(ask(&format!("http://127.0.0.1:{port}"), line, "", br#"{"key":"aw=="}"#).status, 400);
+    assert_eq!(ok(&words(&format!("get k {at}"))), "k\nv\n");
+}
+
 #[test]
 fn open_keyspaces_are_named_and_own_users_take_precedence() {
     let cluster = prepared(setup(2));
@@ -200,6 +255,7 @@ fn open_keyspaces_are_named_and_own_users_take_precedence() {
     let assert_access = |due: &str| wait_until!([access(0), access(1)] == [due; 2], TIMEOUT, "{}", access(0));
     let status = || said(&cluster, 0, "status --user root:secret");
     assert!(!status().contains("Open to"), "without authentication everything is open");
+    cluster.ok(0, &words("auth keyspaces open"));
     cluster.ok(0, &words("auth enable"));
     cluster.ok(0, &words("put k v --keyspace t"));
     assert_access("open");

@@ -44,6 +44,8 @@ const PAGE_TIMEOUT: &str = "600s";
 /// process of a PID namespace, so all other processes end with it.
 const BEGINNING: &str = r#"
 set -euo pipefail
+export QUORATE_ADMIN_TOKEN_FILE=$HOME/admin.token
+echo the-admin-token-of-the-manual >"$QUORATE_ADMIN_TOKEN_FILE"
 ip link set lo up
 for host in 1 2 3; do ip address add 10.0.0.$host/32 dev lo; done
 set -x

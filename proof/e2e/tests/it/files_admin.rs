@@ -81,7 +81,13 @@ fn a_key_has_its_rights_and_its_secret_is_shown_once() {
     assert_eq!(s3.put("data", "a", b"1").expect_err("it may only read").status(), Some(403));
 
     assert!(files(&cluster, "key list").contains("read:da* read:other write:logs"));
-    let over_http = post(&cluster.endpoint(0), "/v3/files/key/list", "{}").body;
+    let over_http = crate::http::ask(
+        &cluster.endpoint(0),
+        "POST /v3/files/key/list",
+        &format!("Authorization: {}\r\n", quorate_harness::cluster::ADMIN_TOKEN),
+        b"{}",
+    )
+    .body;
     for listed in
         [files(&cluster, "key list"), files(&cluster, "key list -w json"), over_http, cluster.log(0)]
     {

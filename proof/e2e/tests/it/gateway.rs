@@ -249,7 +249,7 @@ fn patroni_keeps_its_leader_key() {
 
 #[test]
 fn probes_and_browsers_get_what_they_expect() {
-    let cluster = start(1);
+    let cluster = Cluster::start(setup(1).flag("--cors=http://a.example.org"));
     let endpoint = cluster.endpoint(0);
     let all =
         "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\n[+]non_learner ok\nok\n";
@@ -279,7 +279,7 @@ fn probes_and_browsers_get_what_they_expect() {
             "{path}: {answer:?}"
         );
     }
-    let preflight = ask(&endpoint, "OPTIONS /v3/kv/range", "", b"");
+    let preflight = ask(&endpoint, "OPTIONS /v3/kv/range", "Origin: http://a.example.org\r\n", b"");
     let allowed = "access-control-allow-headers: accept, content-type, authorization";
     assert!(preflight.status == 200 && preflight.head.to_lowercase().contains(allowed), "{preflight:?}");
 }

@@ -3,6 +3,7 @@
 //!
 //! The body of an asynchronous test may block: it has a thread of its own, and its tasks run on others.
 
+mod admin_token;
 mod auth;
 mod auth_genuine;
 mod bad_input;
@@ -73,4 +74,5 @@ mod transactions;
 mod voters;
 mod watch_start;
 mod websocket;
+mod withdrawal;
 mod zones;

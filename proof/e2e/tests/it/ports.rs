@@ -72,16 +72,52 @@ fn metrics_over_tls_demand_what_clients_must_show() {
 }
 
 #[test]
-fn services_that_etcd_does_not_have_refuse_foreign_pages() {
+fn a_member_does_not_start_with_a_protection_that_it_would_ignore() {
+    let office = Office::new();
+    office.server();
+    let mut cluster = quorate_harness::Cluster::prepare(crate::common::setup(1));
+    let [ca, cert, key] =
+        ["ca.pem", "server.pem", "server.key"].map(|name| office.path(name).display().to_string());
+    let file = office.path("settings.yaml");
+    // With `discovery`, no start can get as far as the default ports.
+    std::fs::write(&file, "client-cert-authentication: true\ndiscovery: refused\n").expect("written");
+    let empty = office.path("empty.yaml");
+    std::fs::write(&empty, "discovery: refused\n").expect("written");
+    let https = cluster.spare_url(0).replace("http", "https");
+    for (flags, named) in [
+        (format!("--client-cert-auth --trusted-ca-file={ca}"), "--trusted-ca-file"),
+        (
+            format!("--trusted-ca-file={ca} --cert-file={cert} --key-file={key} --listen-s3-urls={https}"),
+            "--trusted-ca-file",
+        ),
+        (format!("--cert-file={cert} --key-file={key}"), "--cert-file"),
+        (format!("--peer-trusted-ca-file={ca}"), "--peer-trusted-ca-file"),
+        ("--peer-auto-tls".into(), "--peer-auto-tls"),
+        ("--tls-min-version=TLS1.3".into(), "--tls-min-version"),
+        (format!("--config-file={} --client-cert-auth", empty.display()), "--client-cert-auth"),
+        (format!("--config-file={}", file.display()), "client-cert-authentication"),
+    ] {
+        cluster.launch_with(0, &Vec::from_iter(flags.split(' ')));
+        cluster.member_mut(0).ends_with(1, &[named]);
+    }
+}
+
+#[test]
+fn foreign_pages_are_refused() {
     const SOCKET: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n";
     for (cors, named) in [("*", 403), ("https://a.example.org", 200)] {
         let (office, port) = (Office::new(), free_ports(1));
         let endpoint = format!("http://127.0.0.1:{port}");
         let _member = office.serve(port, &endpoint, &[format!("--cors={cors}")]);
         let status = |request: &str, headers: &str| ask(&endpoint, request, headers, b"{}").status;
-        for origin in ["https://example.org", "null", "http://x:81", "http://x.example.org"] {
+        // The requests have the host `x`, so that origin is a page whose name was made to lead to the member.
+        for origin in ["https://example.org", "null", "http://x", "http://x:81", "http://x.example.org"] {
             let origin = format!("Origin: {origin}\r\nContent-Type: text/plain\r\n");
             for request in [
+                "POST /v3/kv/deleterange",
+                "POST /v3/cluster/member/list",
+                "POST /etcdserverpb.KV/Range",
+                "GET /metrics",
                 "POST /v3/files/key/create",
                 "POST /v3beta/files/key/list?a",
                 "POST /v3alpha/keyspace/delete",
@@ -92,14 +128,19 @@ fn services_that_etcd_does_not_have_refuse_foreign_pages() {
                 assert_eq!(status(request, &origin), 403, "{request} {origin}");
             }
             for path in ["/v3//files/key/list", "/v3/%66iles/key/list", "/v3/kv/../files/key/list"] {
-                assert_eq!(status(&format!("POST {path}"), &origin), 404, "{path}");
+                assert_eq!(status(&format!("POST {path}"), &origin), 403, "{path}");
             }
             assert_eq!(status("GET /v3/files/key/list", &format!("{origin}{SOCKET}")), 403);
-            assert_eq!(status("POST /v3/cluster/member/list", &origin), 200);
         }
-        let proxied = "Origin: https://proxy.example.org\r\nSec-Fetch-Site: same-origin\r\n";
-        for own in ["", "Origin: http://x\r\n", proxied] {
-            assert_eq!(status("POST /v3/keyspace/list", own), 200, "{own}");
+        let proxied = |host| format!("Origin: https://{host}\r\nSec-Fetch-Site: same-origin\r\n");
+        for (headers, due) in
+            [(String::new(), 200), (proxied("10.0.0.9"), 200), (proxied("proxy.example.org"), 403)]
+        {
+            assert_eq!(status("POST /v3/keyspace/list", &headers), due, "{headers}");
+        }
+        for own in ["localhost:1", "127.0.0.1:1", "[::1]:1"] {
+            let line = format!("POST http://{own}/v3/keyspace/list");
+            assert_eq!(status(&line, &format!("Origin: http://{own}\r\n")), 200, "{own}");
         }
         assert_eq!(status("POST /v3/keyspace/list", "Origin: https://a.example.org\r\n"), named);
     }
@@ -124,7 +165,7 @@ fn web_pages_are_served_by_origin_and_host_name() {
         for request in ["GET /version", "OPTIONS /v3/kv/range"] {
             let answer = ask(&endpoint, request, &format!("Origin: {origin}\r\n"), b"");
             let allowed = format!("access-control-allow-origin: {origin}\r\n");
-            assert_eq!(answer.status, 200);
+            assert_eq!(answer.status, if is_allowed { 200 } else { 403 });
             assert_eq!((answer.head.to_lowercase() + "\r\n").contains(&allowed), is_allowed, "{origin}");
         }
     }

@@ -14,17 +14,19 @@ pub const APIS: &[Api] = &[Api {
 }];
 
 const QUEUES: &[Route] = &[
-    Route::new("VirtualHostCreate", "vhost/create").write().event(
+    Route::new("VirtualHostCreate", "vhost/create").open().write().event(
         "vhost create",
         detail!(|it: pb::VirtualHostCreateRequest| with_settings(&it.name, it.settings)),
     ),
     Route::new("VirtualHostList", "vhost/list").need(Need::User),
     Route::new("VirtualHostSet", "vhost/set")
+        .open()
         .event("vhost set", detail!(|it: pb::VirtualHostSetRequest| with_settings(&it.name, it.settings))),
     Route::new("VirtualHostDelete", "vhost/delete")
+        .open()
         .event("vhost delete", detail!(|it: pb::VirtualHostDeleteRequest| it.name.clone())),
-    Route::new("VirtualHostSave", "vhost/save"),
-    Route::new("VirtualHostRestore", "").late_outcome().event("vhost restore", detail!()),
+    Route::new("VirtualHostSave", "vhost/save").open(),
+    Route::new("VirtualHostRestore", "").open().late_outcome().event("vhost restore", detail!()),
     Route::new("QueueList", "queue/list").need(Need::User),
     Route::new("QueueGet", "queue/get").need(Need::User),
     Route::new("QueuePublish", "queue/publish").need(Need::User).write(),

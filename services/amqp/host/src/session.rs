@@ -155,6 +155,10 @@ impl Session {
     /// Does all that needs no waiting.
     fn advance(&mut self) {
         let mail = self.link.take_mail();
+        // No delivery may pass after the right to it has been withdrawn.
+        if !mail.events.is_empty() {
+            self.follow_rights();
+        }
         mail.events.into_iter().for_each(|event| self.connection.on_event(event));
         if std::mem::replace(&mut self.block_reason, mail.block_reason) != mail.block_reason {
             self.connection.set_block_reason(mail.block_reason);

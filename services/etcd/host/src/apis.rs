@@ -1,7 +1,7 @@
 //! The routes of etcd's API, with the paths from the annotations in etcd's proto files, and those for
 //! keyspaces and members. Their rights are in `services/etcd/host/src/grpc/needs.rs`.
 
-use quorate_admin::{Api, Route, detail};
+use quorate_admin::{Api, Reach, Route, detail};
 use quorate_api::proto::{etcdserverpb as etcd, quorate as pb, v3electionpb, v3lockpb};
 use quorate_node::Cluster;
 
@@ -20,25 +20,25 @@ pub const APIS: &[Api] = &[
 ];
 
 const KV: &[Route] = &[
-    Route::new("Range", "kv/range"),
-    Route::new("Put", "kv/put"),
-    Route::new("DeleteRange", "kv/deleterange"),
-    Route::new("Txn", "kv/txn"),
-    Route::new("Compact", "kv/compaction"),
-    Route::new("RangeStream", ""),
+    Route::new("Range", "kv/range").open(),
+    Route::new("Put", "kv/put").open(),
+    Route::new("DeleteRange", "kv/deleterange").open(),
+    Route::new("Txn", "kv/txn").open(),
+    Route::new("Compact", "kv/compaction").open(),
+    Route::new("RangeStream", "").open(),
 ];
 
-const WATCH: &[Route] = &[Route::new("Watch", "watch")];
+const WATCH: &[Route] = &[Route::new("Watch", "watch").open()];
 
 const LEASE: &[Route] = &[
-    Route::new("LeaseGrant", "lease/grant"),
-    Route::new("LeaseRevoke", "lease/revoke"),
-    Route::new("LeaseRevoke", "kv/lease/revoke"),
-    Route::new("LeaseKeepAlive", "lease/keepalive"),
-    Route::new("LeaseTimeToLive", "lease/timetolive"),
-    Route::new("LeaseTimeToLive", "kv/lease/timetolive"),
-    Route::new("LeaseLeases", "lease/leases"),
-    Route::new("LeaseLeases", "kv/lease/leases"),
+    Route::new("LeaseGrant", "lease/grant").open(),
+    Route::new("LeaseRevoke", "lease/revoke").open(),
+    Route::new("LeaseRevoke", "kv/lease/revoke").open(),
+    Route::new("LeaseKeepAlive", "lease/keepalive").open(),
+    Route::new("LeaseTimeToLive", "lease/timetolive").open(),
+    Route::new("LeaseTimeToLive", "kv/lease/timetolive").open(),
+    Route::new("LeaseLeases", "lease/leases").open(),
+    Route::new("LeaseLeases", "kv/lease/leases").open(),
 ];
 
 const CLUSTER: &[Route] = &[
@@ -56,7 +56,7 @@ const CLUSTER: &[Route] = &[
             it.peer_ur_ls.join(",")
         )),
     ),
-    Route::new("MemberList", "cluster/member/list"),
+    Route::new("MemberList", "cluster/member/list").open(),
     Route::new("MemberPromote", "cluster/member/promote").event(
         "member promote",
         detail!(|it: etcd::MemberPromoteRequest, cluster| cluster.members().name_of(it.id)),
@@ -64,29 +64,32 @@ const CLUSTER: &[Route] = &[
 ];
 
 const MAINTENANCE: &[Route] = &[
-    Route::new("Alarm", "maintenance/alarm").event("alarm", detail!(|it: etcd::AlarmRequest| alarm(it))),
-    Route::new("Status", "maintenance/status"),
-    Route::new("Defragment", "maintenance/defragment").event("defrag", detail!()),
-    Route::new("Hash", "maintenance/hash"),
-    Route::new("HashKV", "maintenance/hashkv"),
-    Route::new("Snapshot", "maintenance/snapshot").event("snapshot save", detail!()),
-    Route::new("MoveLeader", "maintenance/transfer-leadership").event(
+    Route::new("Alarm", "maintenance/alarm")
+        .open()
+        .event("alarm", detail!(|it: etcd::AlarmRequest| alarm(it))),
+    Route::new("Status", "maintenance/status").open(),
+    Route::new("Defragment", "maintenance/defragment").open().event("defrag", detail!()),
+    Route::new("Hash", "maintenance/hash").open(),
+    Route::new("HashKV", "maintenance/hashkv").open(),
+    Route::new("Snapshot", "maintenance/snapshot").open().event("snapshot save", detail!()),
+    Route::new("MoveLeader", "maintenance/transfer-leadership").open().event(
         "move-leader",
         detail!(|it: etcd::MoveLeaderRequest, cluster| cluster.members().name_of(it.target_id)),
     ),
     Route::new("Downgrade", "maintenance/downgrade")
+        .open()
         .event("downgrade", detail!(|it: etcd::DowngradeRequest| downgrade(it))),
 ];
 
 const AUTH: &[Route] = &[
     Route::new("AuthEnable", "auth/enable").event("auth enable", detail!()),
     Route::new("AuthDisable", "auth/disable").event("auth disable", detail!()),
-    Route::new("AuthStatus", "auth/status"),
-    Route::new("Authenticate", "auth/authenticate"),
+    Route::new("AuthStatus", "auth/status").open(),
+    Route::new("Authenticate", "auth/authenticate").open(),
     Route::new("UserAdd", "auth/user/add")
         .event("user add", detail!(|it: etcd::AuthUserAddRequest| it.name.clone())),
-    Route::new("UserGet", "auth/user/get"),
-    Route::new("UserList", "auth/user/list"),
+    Route::new("UserGet", "auth/user/get").open(),
+    Route::new("UserList", "auth/user/list").open(),
     Route::new("UserDelete", "auth/user/delete")
         .event("user delete", detail!(|it: etcd::AuthUserDeleteRequest| it.name.clone())),
     Route::new("UserChangePassword", "auth/user/changepw")
@@ -101,8 +104,8 @@ const AUTH: &[Route] = &[
     ),
     Route::new("RoleAdd", "auth/role/add")
         .event("role add", detail!(|it: etcd::AuthRoleAddRequest| it.name.clone())),
-    Route::new("RoleGet", "auth/role/get"),
-    Route::new("RoleList", "auth/role/list"),
+    Route::new("RoleGet", "auth/role/get").open(),
+    Route::new("RoleList", "auth/role/list").open(),
     Route::new("RoleDelete", "auth/role/delete")
         .event("role delete", detail!(|it: etcd::AuthRoleDeleteRequest| it.role.clone())),
     Route::new("RoleGrantPermission", "auth/role/grant")
@@ -113,18 +116,19 @@ const AUTH: &[Route] = &[
     ),
 ];
 
-const LOCK: &[Route] = &[Route::new("Lock", "lock/lock"), Route::new("Unlock", "lock/unlock")];
+const LOCK: &[Route] = &[Route::new("Lock", "lock/lock").open(), Route::new("Unlock", "lock/unlock").open()];
 
 const ELECTION: &[Route] = &[
-    Route::new("Campaign", "election/campaign"),
-    Route::new("Proclaim", "election/proclaim"),
-    Route::new("Leader", "election/leader"),
-    Route::new("Observe", "election/observe"),
-    Route::new("Resign", "election/resign"),
+    Route::new("Campaign", "election/campaign").open(),
+    Route::new("Proclaim", "election/proclaim").open(),
+    Route::new("Leader", "election/leader").open(),
+    Route::new("Observe", "election/observe").open(),
+    Route::new("Resign", "election/resign").open(),
 ];
 
 const ACCESS: &[Route] = &[
-    Route::new("KeyspaceAccessGet", "keyspace/access/get"),
+    Route::new("LogOut", "auth/logout").open(),
+    Route::new("KeyspaceAccessGet", "keyspace/access/get").open(),
     Route::new("KeyspaceAccessSet", "keyspace/access/set").event(
         "auth keyspaces",
         detail!(|it: pb::KeyspaceAccessSetRequest| String::from(if it.closed { "closed" } else { "open" })),
@@ -133,13 +137,16 @@ const ACCESS: &[Route] = &[
 
 const KEYSPACES: &[Route] = &[
     Route::new("KeyspaceCreate", "keyspace/create")
+        .open()
         .event("keyspace create", detail!(|it: pb::KeyspaceCreateRequest| keyspace(&it.name, it.settings))),
-    Route::new("KeyspaceList", "keyspace/list"),
+    Route::new("KeyspaceList", "keyspace/list").open(),
     Route::new("KeyspaceSet", "keyspace/set")
+        .reach(Reach::Named)
         .event("keyspace set", detail!(|it: pb::KeyspaceSetRequest| keyspace(&it.name, it.settings))),
     Route::new("KeyspaceDelete", "keyspace/delete")
+        .reach(Reach::Named)
         .event("keyspace delete", detail!(|it: pb::KeyspaceDeleteRequest| it.name.clone())),
-    Route::new("KeyspaceMove", "keyspace/move").event(
+    Route::new("KeyspaceMove", "keyspace/move").reach(Reach::Named).event(
         "keyspace move",
         detail!(|it: pb::KeyspaceMoveRequest, cluster| format!(
             "{} {}",
@@ -148,13 +155,13 @@ const KEYSPACES: &[Route] = &[
         )),
     ),
     Route::new("KeyspaceLoad", "keyspace/load").late_outcome().event("keyspace load", detail!()),
-    Route::new("NodeList", "node/list"),
+    Route::new("NodeList", "node/list").open(),
     Route::new("NodeSet", "node/set")
         .event("node set", detail!(|it: pb::NodeSetRequest, cluster| node(cluster, it))),
 ];
 
 const OPERATIONS: &[Route] = &[
-    Route::new("ClusterStatus", "cluster/status"),
+    Route::new("ClusterStatus", "cluster/status").open(),
     Route::new("ReplicasSet", "cluster/replicas")
         .event("replicas", detail!(|it: pb::ReplicasSetRequest| it.replicas.to_string())),
     Route::new("Recover", "cluster/recover").event(

@@ -9,7 +9,6 @@
 //! ```
 
 mod abortable;
-mod access;
 pub mod batch;
 pub mod closing;
 pub mod connection;

@@ -41,8 +41,9 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::Request;
 use futures_util::FutureExt;
-use quorate_admin::Api;
 use quorate_admin::audit::audited;
+use quorate_admin::protection::{self, Cleared};
+use quorate_admin::{Api, Reach};
 use quorate_api::limits::max_receive_bytes;
 use quorate_api::proto::health::health_server;
 use quorate_api::proto::reflection::server_reflection_server as reflection_server;
@@ -91,20 +92,46 @@ fn dispatcher(
     group: &Arc<KeyspaceReplica>,
     api: &'static Api,
 ) -> impl Fn(Call) -> ResponseFuture + Clone + use<> {
-    let cluster = Arc::clone(&group.cluster);
+    let default = Arc::clone(group.default_keyspace().unwrap_or(group));
+    // The other calls to a named keyspace reach only that, and need its users.
+    let is_for_cluster = group.default_keyspace().is_none() || backup::is_call(api.name);
     let service = Arc::new(Service::new(Arc::clone(group)));
     let gate = Arc::new(gate::KeyspaceGate::new(group, backup::is_call(api.name)));
     let own = SERVICES.iter().find(|(name, _)| *name == api.name);
-    move |call| {
-        let Some(route) = api.routes.iter().find(|route| route.method == call.method()) else {
-            return call.unknown();
-        };
+    let cluster = Arc::clone(&group.cluster);
+    let serve = Arc::new(move |route: &'static quorate_admin::Route, call: Call| {
         audited(&cluster, route, call, |call| match (api.dispatch, own) {
             (Some(dispatch), _) => dispatch(quorate_admin::Service::new(Arc::clone(&gate) as _, route), call),
             (None, Some((_, dispatch))) => dispatch(Arc::clone(&service), call),
             (None, None) => call.unknown(),
         })
+    });
+    move |mut call: Call| -> ResponseFuture {
+        let Some(route) = api.routes.iter().find(|route| route.method == call.method()) else {
+            return call.unknown();
+        };
+        if route.reach == Reach::Nothing || !is_for_cluster || clear(&default, &mut call.request) {
+            return serve(route, call);
+        }
+        let default = Arc::clone(&default);
+        let serve = Arc::clone(&serve);
+        Box::pin(async move {
+            match protection::check_route(default.shared.registry, &default.cluster, route.reach).await {
+                Ok(()) => serve(route, call).await,
+                Err(error) => error.status().into_http(),
+            }
+        })
     }
+}
+
+/// Marks a call as [`Cleared`] and returns true, if it is so. A relaying member may have marked it already.
+fn clear<B>(default: &KeyspaceReplica, request: &mut http::Request<B>) -> bool {
+    if default.authenticator.is_enabled()
+        || credentials::is_operator(default, request.headers(), request.extensions())
+    {
+        request.extensions_mut().insert(Cleared);
+    }
+    request.extensions().get::<Cleared>().is_some()
 }
 
 /// Returns the routes of gRPC's standard services: health checks and reflection. They touch no data, so their

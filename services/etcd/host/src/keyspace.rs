@@ -2,7 +2,6 @@
 //! in `quorate-keyspace`.
 
 pub mod access;
-pub mod authenticator;
 pub mod capacity;
 pub mod compaction;
 pub mod corruption;
@@ -11,6 +10,7 @@ pub mod leases;
 pub mod members;
 pub mod quota;
 pub mod requests;
+pub mod rights;
 pub mod routes;
 pub mod shared;
 mod state_machine;
@@ -36,6 +36,7 @@ use authenticator::Authenticator;
 use capacity::Capacity;
 use inputs::WatchInput;
 pub use quorate_admin::api_error;
+pub use quorate_authenticator as authenticator;
 use quorate_etcd_memory::KeyspaceMemory;
 use quorate_node::mailbox::Sender;
 use quorate_node::replica::apply::SharedMachine;
@@ -73,8 +74,8 @@ pub struct KeyspaceReplica {
     revision: AtomicI64,
     /// Identifies callers.
     pub authenticator: Authenticator,
-    /// True if keyspaces without users of their own are closed. It is a copy of [`users::is_closing`] that
-    /// can be read without a lock.
+    /// True if keyspaces without users of their own are closed. It is a copy of `State::closes_keyspaces`
+    /// that can be read without a lock.
     is_closing: AtomicBool,
     pub(crate) is_trashed: AtomicBool,
     /// Wakes the task that expires leases, which sleeps while there are none.
@@ -127,7 +128,7 @@ impl KeyspaceReplica {
                 replica.id,
                 Arc::clone(state.auth()),
             ),
-            is_closing: users::is_closing(&state).into(),
+            is_closing: state.closes_keyspaces().into(),
             state: RwLock::new(state),
             is_trashed: false.into(),
             leases_due: Notify::new(),

@@ -27,6 +27,7 @@ use quorate_storage::{StorageError, Store};
 use crate::edge::frontend::EtcdFrontend;
 use crate::edge::routing::KeyspaceRouter;
 use crate::edge::{PortKind, metrics};
+use crate::keyspace::authenticator::AdminToken;
 use crate::keyspace::routes::{Keyspaces, RemoteKeyspace};
 use crate::keyspace::shared::{AdminService, Shared};
 use crate::keyspace::{KeyspaceReplica, corruption};
@@ -40,6 +41,7 @@ const PORT_KINDS: [PortKind; 3] = [PortKind::Clients, PortKind::Http, PortKind::
 /// etcd's API alone. `quorate-etcd-admin` adds the console, backups and applications.
 pub const REGISTRATION: Registration = Registration {
     apis: crate::apis::APIS,
+    has_login: Some(|cluster, id| Box::pin(crate::keyspace::access::has_login(cluster, id))),
     ..Registration::new(GroupKind::Keyspace, |config, registry| {
         Ok(Box::new(EtcdBuilder { registry, ..EtcdBuilder::new(config, &[])? }))
     })
@@ -98,6 +100,8 @@ impl ServiceBuilder for EtcdBuilder {
             relay_memory: KeyspaceMemory::new(&memory),
             memory,
             signer: self.signer,
+            admin_token: AdminToken::provide(&cluster.node.config),
+            changes_of_rights: Default::default(),
             registry: self.registry,
             admin: self.admin,
         };

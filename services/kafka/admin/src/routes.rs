@@ -33,7 +33,7 @@ const STREAMS: &[Route] = &[
         .event("topic delete", detail!(|it: pb::TopicDeleteRequest| it.name.clone())),
     Route::new("TopicRead", "topic/read").need(Need::User),
     Route::new("TopicWrite", "topic/write").need(Need::User).write(),
-    Route::new("TopicLosses", "topic/losses"),
+    Route::new("TopicLosses", "topic/losses").open(),
     Route::new("ConsumerGroupList", "topic/groups").need(Need::User),
     Route::new("ConsumerGroupDelete", "topic/groups/delete")
         .need(Need::User)
@@ -42,18 +42,21 @@ const STREAMS: &[Route] = &[
         "group reset",
         detail!(|it: pb::ConsumerGroupResetRequest| format!("{} {}", it.name, it.topic)),
     ),
-    Route::new("TopicFollow", "topic/follow").write().event(
+    Route::new("TopicFollow", "topic/follow").open().write().event(
         "topic follow",
         detail!(|it: pb::TopicFollowRequest| format!("{} from {}", it.name, it.source)),
     ),
-    Route::new("TopicFollowStatus", "topic/follow/status"),
-    Route::new("TopicCopy", ""),
-    Route::new("ConsumerGroupCopy", "topic/groups/copy").write(),
+    Route::new("TopicFollowStatus", "topic/follow/status").open(),
+    Route::new("TopicCopy", "").open(),
+    Route::new("ConsumerGroupCopy", "topic/groups/copy").open().write(),
     Route::new("TopicUnfollow", "topic/unfollow")
+        .open()
         .event("topic unfollow", detail!(|it: pb::TopicUnfollowRequest| it.name.clone())),
     Route::new("OffsetsRewind", "topic/rewind")
+        .open()
         .event("topic rewind", detail!(|it: pb::OffsetsRewindRequest| it.apply.then(String::new))),
     Route::new("ShardsReset", "topic/reset-lost")
+        .open()
         .event("topic reset-lost", detail!(|it: pb::ShardsResetRequest| it.apply.then(String::new))),
 ];
 

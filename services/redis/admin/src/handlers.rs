@@ -97,6 +97,13 @@ async fn current_directory(caller: &Caller<'_>) -> Result<Arc<Directory>, Status
     Ok(caller.cluster().directory())
 }
 
+/// Like [`current_directory`], for a call that reaches the cache or shard `id`.
+async fn directory_for(caller: &Caller<'_>, id: u32) -> Result<Arc<Directory>, Status> {
+    caller.confirm_read().await?;
+    caller.check_login(GroupKind::Cache, id).await?;
+    Ok(caller.cluster().directory())
+}
+
 /// Changes the directory, and returns the cache `name` as it is afterwards.
 async fn change(
     caller: &Caller<'_>,
@@ -155,7 +162,7 @@ impl pb::caches_server::Caches for CachesAdmin {
     ) -> Result<Response<pb::CacheSetResponse>, Status> {
         let is_forced = is_forced(&request);
         let (caller, request) = self.0.admit(request)?;
-        let directory = current_directory(&caller).await?;
+        let directory = directory_for(&caller, request.id).await?;
         let (name, entry) = find(&directory, request.id)?;
         let current = directory.cache_spec(entry);
         let spec @ CacheSpec { settings, cache, .. } = spec_of(request.settings, current.options)?;
@@ -199,7 +206,7 @@ impl pb::caches_server::Caches for CachesAdmin {
         request: Request<pb::CacheDeleteRequest>,
     ) -> Result<Response<pb::CacheDeleteResponse>, Status> {
         let (caller, pb::CacheDeleteRequest { id }) = self.0.admit(request)?;
-        let directory = current_directory(&caller).await?;
+        let directory = directory_for(&caller, id).await?;
         let (name, _) = find(&directory, id)?;
         // A cache that was never completed has had no client.
         let trashed = quorate_admin::trash::move_of(caller.cluster(), id).await?;
@@ -213,7 +220,7 @@ impl pb::caches_server::Caches for CachesAdmin {
         request: Request<pb::CacheExecuteRequest>,
     ) -> Result<Response<pb::CacheExecuteResponse>, Status> {
         let (caller, pb::CacheExecuteRequest { id, requests, routed }) = self.0.admit(request)?;
-        let directory = current_directory(&caller).await?;
+        let directory = directory_for(&caller, id).await?;
         find_group(&directory, id)?;
         let cluster = caller.cluster();
         shards::check_import(directory.shard_map(id).map_or(0, |map| map.shards.len()), &requests)?;
@@ -239,7 +246,7 @@ impl pb::caches_server::Caches for CachesAdmin {
         request: Request<pb::CacheSaveRequest>,
     ) -> Result<Response<pb::CacheSaveResponse>, Status> {
         let (caller, pb::CacheSaveRequest { id, from, shard }) = self.0.admit(request)?;
-        let directory = current_directory(&caller).await?;
+        let directory = directory_for(&caller, id).await?;
         let entry = find_group(&directory, id)?;
         if !shard && directory.shard_map(directory.cache_of(id)).is_some() {
             return Err(Status::failed_precondition(
@@ -257,7 +264,7 @@ impl pb::caches_server::Caches for CachesAdmin {
         request: Request<pb::CacheResetLostRequest>,
     ) -> Result<Response<pb::CacheResetLostResponse>, Status> {
         let (caller, pb::CacheResetLostRequest { id }) = self.0.admit(request)?;
-        let directory = current_directory(&caller).await?;
+        let directory = directory_for(&caller, id).await?;
         let (name, _) = find(&directory, id)?;
         let is_lost = |entry: &DirectoryEntry| entry.replicas.is_empty() && entry.leaving.is_empty();
         let groups = directory.cache_groups(id);

@@ -27,5 +27,6 @@ pub static REGISTRATION: Registration = Registration {
         pb::saved_group::Kind::Cache(caches::describe_settings(directory, entry))
     }),
     resources: Some(&resources::Caches),
+    has_login: Some(|cluster, id| Box::pin(users::has_login(cluster, id))),
     ..Registration::new(GroupKind::Cache, |_, _| Ok(Box::new(RedisBuilder)))
 };

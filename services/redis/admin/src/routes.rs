@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_admin::{Api, Route, detail};
+use quorate_admin::{Api, Reach, Route, detail};
 use quorate_api::proto::quorate as pb;
 use quorate_kv::GroupKind;
 use quorate_node::Cluster;
@@ -17,20 +17,24 @@ pub const APIS: &[Api] = &[Api {
 
 const CACHES: &[Route] = &[
     Route::new("CacheCreate", "cache/create")
+        .reach(Reach::Logins)
         .write()
         .event("cache create", detail!(|it: pb::CacheCreateRequest| cache(&it.name, it.settings))),
-    Route::new("CacheList", "cache/list"),
-    Route::new("CacheSet", "cache/set").event(
+    Route::new("CacheList", "cache/list").open(),
+    Route::new("CacheSet", "cache/set").reach(Reach::Named).event(
         "cache set",
         detail!(|it: pb::CacheSetRequest, cluster| cache(&name_of(cluster, it.id), it.settings)),
     ),
     Route::new("CacheDelete", "cache/delete")
+        .reach(Reach::Named)
         .event("cache delete", detail!(|it: pb::CacheDeleteRequest, cluster| name_of(cluster, it.id))),
     Route::new("CacheExecute", "cache/execute")
+        .reach(Reach::Named)
         .write()
         .event("cache command", detail!(|it: pb::CacheExecuteRequest, cluster| commands(cluster, it))),
-    Route::new("CacheSave", "cache/save"),
+    Route::new("CacheSave", "cache/save").reach(Reach::Named),
     Route::new("CacheResetLost", "cache/reset-lost")
+        .reach(Reach::Named)
         .event("cache reset-lost", detail!(|it: pb::CacheResetLostRequest, cluster| name_of(cluster, it.id))),
 ];
 

@@ -4,6 +4,7 @@
 //! of an application's login are derived from the applications, and all others are left alone.
 
 use quorate_admin::{confirm_read, users};
+use quorate_kv::GroupKind;
 use quorate_kv::application::{Credential, LOGIN_PREFIX, Privilege, Resource};
 use quorate_node::Cluster;
 use quorate_resp::Frame;
@@ -48,6 +49,33 @@ pub async fn send(cluster: &Cluster, id: u32, request: Vec<u8>) -> Result<Frame,
         Ok(Some((frame, _))) => Ok(frame),
         _ => Err(Status::internal("quorate: a cache's reply is malformed")),
     }
+}
+
+/// See [`HasLogin`](quorate_admin::protection::HasLogin). A cache has no login if its user `default` may do
+/// everything without a password. One that is not complete may be about to get a password.
+pub async fn has_login(cluster: &Cluster, id: Option<u32>) -> bool {
+    let directory = cluster.directory();
+    let groups = directory
+        .of_kind(GroupKind::Cache)
+        .map(|(_, entry)| entry.id)
+        .filter(|it| id.is_none_or(|id| id == *it));
+    for cache in std::collections::BTreeSet::from_iter(groups.map(|group| directory.cache_of(group))) {
+        if !directory.cache_settings(cache).is_complete {
+            return true;
+        }
+        let Ok(Frame::Array(users)) = command(cluster, cache, &["ACL", "LIST"]).await else { return true };
+        if !users.iter().any(|user| matches!(user, Frame::Bulk(line) if is_unrestricted_default(line))) {
+            return true;
+        }
+    }
+    false
+}
+
+fn is_unrestricted_default(line: &[u8]) -> bool {
+    let has = |rule: &str| line.split(|byte| *byte == b' ').any(|word| word == rule.as_bytes());
+    line.starts_with(b"user default ")
+        && line.ends_with(b" +@all")
+        && ["on", "nopass", "~*", "&*"].into_iter().all(has)
 }
 
 async fn wanted(cluster: &Cluster, cache: &str) -> Result<Vec<(Credential, Privilege)>, Status> {

@@ -35,6 +35,10 @@ pub static REGISTRATION: Registration = Registration {
         pb::saved_group::Kind::Bucket(pb::SavedBucket { replicas: entry.settings.replicas })
     }),
     resources: Some(&resources::Buckets),
+    // Every bucket needs an access key.
+    has_login: Some(|cluster, _| {
+        Box::pin(async move { cluster.directory().of_kind(GroupKind::Bucket).next().is_some() })
+    }),
     ..Registration::new(GroupKind::Bucket, |config, _| {
         Ok(Box::new(S3Builder::new(config).map_err(BadSetting)?))
     })

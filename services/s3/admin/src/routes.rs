@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_admin::{Api, Route, detail};
+use quorate_admin::{Api, Reach, Route, detail};
 use quorate_api::proto::quorate as pb;
 
 use crate::files::{BucketsAdmin, ErasureAdmin, FilesAdmin, Objects};
@@ -32,21 +32,23 @@ pub const APIS: &[Api] = &[
 
 const FILES: &[Route] = &[
     Route::new("AccessKeyCreate", "files/key/create")
+        .reach(Reach::Logins)
         .write()
         .event("key create", detail!(|it: pb::AccessKeyCreateRequest| access_key(it))),
     Route::new("AccessKeyList", "files/key/list"),
     Route::new("AccessKeyDelete", "files/key/delete")
         .event("key delete", detail!(|it: pb::AccessKeyDeleteRequest| it.id.clone())),
     Route::new("BucketCreate", "files/bucket/create")
+        .open()
         .event("bucket create", detail!(|it: pb::BucketCreateRequest| it.name.clone())),
-    Route::new("BucketList", "files/bucket/list"),
+    Route::new("BucketList", "files/bucket/list").open(),
     Route::new("BucketDelete", "files/bucket/delete")
         .event("bucket delete", detail!(|it: pb::BucketDeleteRequest| it.name.clone())),
     Route::new("FilesRename", "files/rename").write().event(
         "object rename",
         detail!(|it: pb::FilesRenameRequest| format!("{}/{} {}", it.bucket, it.from, it.to)),
     ),
-    Route::new("FilesStatus", "files/status"),
+    Route::new("FilesStatus", "files/status").open(),
     Route::new("FilesSweep", "files/sweep").event("files sweep", detail!()),
     Route::new("FilesScrub", "files/scrub").event("files scrub", detail!()),
 ];

@@ -17,10 +17,9 @@ pub struct Auth {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
-    /// Turn authentication on. The user root must exist, and is granted the role root
+    /// Turn authentication on, in all keyspaces. The user root must exist, and is granted the role root
     Enable {
-        /// Also require a login in keyspaces that have no users of their own, like
-        /// `quorate auth keyspaces closed`
+        /// Also close the keyspaces if `quorate auth keyspaces open` has opened them
         #[arg(long)]
         all_keyspaces: bool,
     },

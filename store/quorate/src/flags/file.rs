@@ -82,6 +82,12 @@ impl Values {
     /// Sets the flag `name` from the file. `written` is the key as it appears in the file.
     fn set_key(&mut self, name: &str, written: &str, value: &Yaml) -> Result<(), FlagError> {
         let Some(flag) = canonical(name, &mut self.warnings) else {
+            let is_off = matches!(value, Yaml::Null | Yaml::Boolean(false)) || value.as_str() == Some("");
+            if !is_off && (super::is_protective(written) || written.contains("transport-security")) {
+                let why =
+                    "no setting has this name, so it would protect nothing: correct or remove it".into();
+                return Err(FlagError::Unsupported { flag: format!("\"{written}\" in --config-file"), why });
+            }
             self.warnings.push(format!("\"{written}\" in --config-file means nothing here: it is ignored"));
             return Ok(());
         };

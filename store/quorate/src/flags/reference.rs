@@ -22,7 +22,7 @@ const SECTIONS: [(&str, &[&str]); 14] = [
             "first-client-port",
             "host-whitelist",
             "cors",
-            "refuse-other-origins",
+            "admin-token-file",
             "protect-metrics",
             "enable-grpc-gateway",
             "enable-console",

@@ -183,7 +183,7 @@ impl Values {
             has_extensive_metrics: self.get("metrics") == "extensive",
             warning_apply_duration: self.duration("warning-apply-duration")?,
             cors: self.origins()?,
-            refuses_other_origins: self.truth("refuse-other-origins"),
+            admin_token_file: self.path("admin-token-file").or_else(super::admin_token_file),
             protects_metrics: self.truth("protect-metrics"),
             enable_grpc_gateway: self.truth("enable-grpc-gateway"),
             enable_console: self.truth("enable-console"),

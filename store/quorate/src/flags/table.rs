@@ -326,14 +326,24 @@ const TABLE: &[Flag] = &[
     ),
     honoured("tls-min-version", OneOf(&["", "TLS1.2", "TLS1.3"]), "TLS1.2", "TLS1.2 or TLS1.3"),
     honoured("tls-max-version", OneOf(&["", "TLS1.2", "TLS1.3"]), "", "TLS1.2 or TLS1.3 [default: TLS1.3]"),
-    honoured("cors", Text, "*", "origins whose web pages may read answers, such as https://a.example.org"),
     honoured(
-        "refuse-other-origins",
+        "cors",
+        Text,
+        "*",
+        "origins of other web pages that may call the member, such as https://a.example.org; * names none",
+    ),
+    honoured(
+        "admin-token-file",
+        Text,
+        "",
+        "the admin token; created if missing [default: $QUORATE_ADMIN_TOKEN_FILE, or admin.token in --data-dir]",
+    ),
+    honoured(
+        "protect-metrics",
         Bool,
         "false",
-        "refuse all web pages but the console and those that --cors names",
+        "refuse /metrics on the client ports to all but root, also the series without names",
     ),
-    honoured("protect-metrics", Bool, "false", "/metrics on the client ports needs the role root"),
     honoured("host-whitelist", Text, "*", "host names by which HTTP without TLS may be asked for"),
     honoured(
         "keyspace-domain",
@@ -385,6 +395,7 @@ const TABLE: &[Flag] = &[
     none("warning-unary-request-duration", Duration, "300ms"),
     none("pre-vote", Bool, "true"),
     none("disable-log-sampling", Bool, "false"),
+    none("refuse-other-origins", Bool, "true"),
     none("enable-pprof", Bool, "false"),
     // The next two flags are for etcd's connections to itself. Quorate makes no such connections.
     none("client-cert-file", Text, ""),

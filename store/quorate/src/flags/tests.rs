@@ -285,7 +285,8 @@ fn the_table_is_sound() {
 
 #[test]
 fn tls_for_clients_and_peers() {
-    let line = "--cert-file c --key-file k --client-cert-auth --trusted-ca-file ca --client-crl-file crl \
+    let line = "--listen-peer-urls https://localhost:2380 \
+                --cert-file c --key-file k --client-cert-auth --trusted-ca-file ca --client-crl-file crl \
                 --client-cert-allowed-hostname a,b --peer-cert-file pc --peer-key-file pk --peer-trusted-ca-file pca \
                 --peer-cert-allowed-cn x, --experimental-peer-skip-client-san-verification --tls-min-version TLS1.2 \
                 --tls-max-version TLS1.2 --cipher-suites TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 \

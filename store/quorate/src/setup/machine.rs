@@ -162,14 +162,12 @@ impl Machine {
             "listen-metrics-urls",
             Url::http(loopback.to_string(), METRICS_PORT),
         );
-        settings.set("", "protect-metrics", true);
         settings.set(
             "The member issues and renews its certificates itself.",
             "authority-dir",
             self.folder().0.display(),
         );
         settings.set("", "s3-master-key-file", self.master_key_file().display());
-        settings.set("", "refuse-other-origins", true);
         settings.set("How long keyspaces keep their history.", "auto-compaction-retention", "1h");
         add(&mut settings);
         self.set.iter().for_each(|(flag, value)| settings.set("From --set.", flag, value));

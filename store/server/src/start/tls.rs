@@ -25,11 +25,6 @@ pub struct ClientTls {
 pub fn for_clients(config: &Config, listeners: &[Listener]) -> Result<ClientTls, StartError> {
     let urls: Vec<Url> = listeners.iter().flat_map(|listener| &listener.urls).cloned().collect();
     if !urls.iter().any(Url::is_secure) {
-        if config.client_tls.is_set() {
-            tracing::warn!(
-                "certificates for clients are ignored: no URL in --listen-client-urls begins with https"
-            );
-        }
         return Ok(ClientTls::default());
     }
     // Warn of client ports without TLS. Metrics ports are exempt: they are often public, and reveal no data.

@@ -33,12 +33,14 @@ pub const EDGES: &[(&str, &[&str])] = &[
     ("etcd-memory", &["api", "budget", "kv", "node"]),
     ("scram", &["kv"]),
     ("lenient", &[]),
+    ("authenticator", &["api", "config", "group", "jwt", "kv", "pool", "scram"]),
     ("jwt", &["api", "config", "group", "tls"]),
     (
         "etcd-host",
         &[
             "admin",
             "api",
+            "authenticator",
             "budget",
             "commit",
             "config",
@@ -55,8 +57,6 @@ pub const EDGES: &[(&str, &[&str])] = &[
             "storage",
             "volumes",
             "wire",
-            "pool",
-            "scram",
         ],
     ),
     ("s3-host", &["budget", "config", "files", "kv", "node", "protocol", "s3", "storage", "volumes", "wire"]),

@@ -27,7 +27,10 @@ fn the_commands_of_release_0_4_work_against_the_current_build() {
     let old = program_of(&release, directory.path());
     let cluster = Cluster::start(with_all_services(setup(1), &generate_master_key(&old)));
     let endpoint = cluster.endpoint(0);
+    // An earlier release can give the admin token only as a password.
+    let root = format!("root:{}", quorate_harness::cluster::ADMIN_TOKEN);
     let variables = [
+        ("ETCDCTL_USER", &*root),
         ("ETCDCTL_ENDPOINTS", &*endpoint),
         ("ETCDCTL_DIAL_TIMEOUT", "30s"),
         ("ETCDCTL_COMMAND_TIMEOUT", "30s"),

@@ -160,13 +160,14 @@ impl<R: Reply> Batch<R> {
     /// Adds a call to the batch, for the next `run`. Returns `reply` unused if the gRPC services must handle
     /// the call instead, which happens in these cases:
     /// * The message is malformed. The gRPC library then reports the error.
-    /// * The call requests a consistency level.
+    /// * The call requests a consistency level, or comes from a web page.
     /// * This member has not yet applied the log entry that issued the call's token.
     /// * The member that relayed the call knows that keyspaces are closed, but this member does not yet.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
         if early_entry(&self.group, context.headers).is_some()
             || closing::is_in_doubt(&self.group, context.headers)
             || context.headers.contains_key(&CONSISTENCY)
+            || context.headers.contains_key(http::header::ORIGIN)
         {
             return Some(reply);
         }

@@ -23,13 +23,13 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use http::{Method, StatusCode, header};
+use quorate_admin::pages::{self, Pages};
 use quorate_api::ApiError;
 use quorate_api::limits::unknown_path;
 use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION};
 use quorate_etcd_memory::{Messages, RequestBuffer};
 use quorate_node::readings::MAX_SURVEY_AGE;
 
-use super::access::{self, Access};
 use super::content_type::is_grpc;
 use super::port_kind::PortKind;
 use super::{closing, counting, gateway, health, metrics, websocket};
@@ -45,17 +45,13 @@ pub type App = Router;
 /// Returns the routes of a port of this kind.
 pub fn app(group: &Arc<KeyspaceReplica>, content: PortKind) -> App {
     let has_http_ports = !group.node.config.listen_client_http_urls.is_empty();
-    let calls = || {
-        services(group).layer(from_fn_with_state(
-            Access::new(&group.node.config, group.shared.registry),
-            access::check_call,
-        ))
-    };
+    let calls =
+        || services(group).layer(from_fn_with_state(Pages::new(&group.node.config), pages::check_call));
     let app = match content {
         PortKind::Clients if has_http_ports => calls().fallback(only_grpc),
         PortKind::Clients => calls().merge(plain(group)).fallback(not_found),
         PortKind::Http => plain(group).fallback(not_found),
-        PortKind::Metrics => observation(group).fallback(not_found),
+        PortKind::Metrics => observation(group, true).fallback(not_found),
     };
     match group.default_keyspace() {
         Some(_) => app.layer(from_fn_with_state(Arc::clone(group), closing::resolve)),
@@ -92,7 +88,7 @@ async fn catch_up(State(group): State<Arc<KeyspaceReplica>>, request: Request, n
 fn plain(group: &Arc<KeyspaceReplica>) -> Router {
     let (node, config) = (&group.node, &group.node.config);
     let registry = group.shared.registry;
-    let mut plain = observation(group).route("/version", any(version));
+    let mut plain = observation(group, false).route("/version", any(version));
     if config.enable_grpc_gateway {
         let gateway = gateway::routes(services(group), config, registry);
         plain =
@@ -104,12 +100,13 @@ fn plain(group: &Arc<KeyspaceReplica>) -> Router {
     if group.default_keyspace().is_none() {
         plain = registry.http_apis().fold(plain, |plain, api| plain.merge((api.routes)(&group.cluster)));
     }
-    plain.layer(from_fn_with_state(Access::new(config, registry), access::check))
+    plain.layer(from_fn_with_state(Pages::new(config), pages::check))
 }
 
-/// Returns the routes for health and metrics, which check no permissions themselves.
-fn observation(group: &Arc<KeyspaceReplica>) -> Router {
-    let metrics = Router::new().route("/metrics", any(serve_metrics)).with_state(Arc::clone(group));
+/// Returns the routes for health and metrics. With `has_all_names`, the caller's rights do not matter.
+fn observation(group: &Arc<KeyspaceReplica>, has_all_names: bool) -> Router {
+    let metrics =
+        Router::new().route("/metrics", any(serve_metrics)).with_state((Arc::clone(group), has_all_names));
     metrics.merge(health::routes(group))
 }
 
@@ -139,6 +136,7 @@ pub fn refusal(error: ApiError) -> Response {
         }
         ApiError::PermissionDenied | ApiError::UserNotFound => StatusCode::FORBIDDEN,
         ApiError::TooManyRequests | ApiError::ApplicationConnections => StatusCode::TOO_MANY_REQUESTS,
+        ApiError::OtherKeyspacesPort => StatusCode::BAD_REQUEST,
         _ => StatusCode::NOT_FOUND,
     };
     (status, format!("{error}\n")).into_response()
@@ -155,7 +153,14 @@ async fn version(request: Request) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-async fn serve_metrics(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> Response {
+async fn serve_metrics(
+    State((group, has_all_names)): State<(Arc<KeyspaceReplica>, bool)>,
+    request: Request,
+) -> Response {
+    let default = group.default_keyspace().unwrap_or(&group);
+    let caller = default.identify(|| grpc::credentials::of(request.headers(), request.extensions()));
+    let has_names =
+        has_all_names || caller.is_ok_and(|it| default.authenticator.auth().check_root(&it).is_ok());
     let format = metrics::Format::accepted(request.headers());
     if group.default_keyspace().is_none() {
         let survey = || group.cluster.survey(health::SURVEY_AGE);
@@ -165,5 +170,7 @@ async fn serve_metrics(State(group): State<Arc<KeyspaceReplica>>, request: Reque
             survey().await;
         }
     }
-    ([(header::CONTENT_TYPE, format.content_type())], metrics::text(&group, format)).into_response()
+    let text = metrics::text(&group, format);
+    let text = if has_names { text } else { metrics::without_names(&text) };
+    ([(header::CONTENT_TYPE, format.content_type())], text).into_response()
 }

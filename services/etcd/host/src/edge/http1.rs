@@ -22,12 +22,12 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
-use super::access::InTheClear;
 use super::http::{App, not_found};
 use super::port_kind::PortKind;
 use super::routing::{KeyspaceRouter, Target};
 use super::websocket::ConnectionGuard;
 use crate::grpc::connection::mark;
+use quorate_admin::pages::InTheClear;
 use quorate_etcd_memory::{CallMemory, ClientMemory, Flow, Sliced};
 use quorate_node::ports::ConnectionInfo;
 use quorate_node::ports::drain::DrainGuard;

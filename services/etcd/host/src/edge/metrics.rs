@@ -71,6 +71,14 @@ pub fn text(group: &KeyspaceReplica, format: Format) -> String {
     }
 }
 
+/// Leaves out the series whose labels have names that users have chosen.
+pub fn without_names(metrics: &str) -> String {
+    const LABELS: [&str; 8] =
+        ["application", "bucket", "cache", "group", "keyspace", "queue", "topic", "vhost"];
+    let is_name = |pair: &str| pair.split_once("=\"").is_some_and(|(label, _)| LABELS.contains(&label));
+    metrics.split_inclusive('\n').filter(|line| !line.split(['{', ',']).any(is_name)).collect()
+}
+
 /// Moves the label `le` (a histogram bucket's upper bound) after the other labels, as Go's Prometheus library
 /// does.
 fn with_bounds_last(metrics: &str) -> String {

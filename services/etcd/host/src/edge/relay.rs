@@ -21,6 +21,8 @@ use axum::routing::any;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use quorate_admin::pages::{self, Pages};
+use quorate_admin::protection::Cleared;
 use quorate_admin::{Registry, console};
 use quorate_api::ApiError;
 use quorate_protocol::NodeId;
@@ -29,7 +31,6 @@ use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 use super::abortable::Abortable;
-use super::access::{self, Access};
 use super::content_type::is_grpc;
 use super::http::{App, not_found};
 use super::port_kind::PortKind;
@@ -37,6 +38,7 @@ use super::routing::{KEYSPACE, KeyspaceRouter};
 use super::{gateway, websocket};
 use crate::grpc::cluster::AskedHost;
 use crate::grpc::connection::{CERTIFICATE_NAME, CLIENT_ADDRESS, mark};
+use crate::grpc::credentials::is_operator;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::routes::{Keyspaces, RemoteKeyspace, Route};
 use quorate_budget::Share;
@@ -47,6 +49,9 @@ use quorate_node::ports::socket::Socket;
 
 /// The header that carries the host name by which the client has selected the keyspace.
 const ASKED_HOST: HeaderName = HeaderName::from_static("quorate-asked-host");
+
+/// The header of a call that has shown the admin token of the member that it came to.
+const CLEARED: HeaderName = HeaderName::from_static("quorate-cleared");
 
 /// The header that lists the ids of the members that have relayed the call so far.
 pub const VIA: HeaderName = HeaderName::from_static("quorate-via");
@@ -63,7 +68,7 @@ pub struct ReadAhead(pub usize);
 pub struct Relays {
     /// The handler for HTTP/2.
     pub calls: App,
-    /// The handler for HTTP/1. It checks origins and hosts, since web pages can send such requests.
+    /// The handler for HTTP/1, which also serves WebSockets.
     pub http: App,
 }
 
@@ -79,8 +84,8 @@ impl Relays {
             (calls.clone(), calls)
         };
         let http = if node.config.has_console() { http } else { console::route(http, any(not_found)) };
-        let http = http.layer(from_fn_with_state(Access::new(&node.config, registry), access::check));
-        Relays { calls, http }
+        let check = from_fn_with_state(Pages::new(&node.config), pages::check);
+        Relays { calls: calls.layer(check.clone()), http: http.layer(check) }
     }
 }
 
@@ -155,7 +160,7 @@ impl Relay {
                 return router.app(&group, port).oneshot(request).await.ok();
             }
         };
-        name_client(&mut request);
+        name_client(&router.default, &mut request);
         request.headers_mut().insert(KEYSPACE, HeaderValue::from_str(&remote.name).ok()?);
         request.headers_mut().append(VIA, self.node.identity.member.into());
         *request.version_mut() = Version::HTTP_2;
@@ -189,14 +194,20 @@ async fn pass_on(State(relay): State<Relay>, request: Request) -> Response {
 }
 
 /// Prepares a request for relaying: puts the name in the client's certificate, and the host name that the
-/// client asked for, into headers.
-fn name_client(request: &mut Request) {
+/// client asked for, into headers. This member has judged its origin and its admin token, which no other can.
+fn name_client(default: &KeyspaceReplica, request: &mut Request) {
+    request.headers_mut().remove(http::header::ORIGIN);
     let extensions = request.extensions();
+    let is_cleared =
+        extensions.get::<Cleared>().is_some() || is_operator(default, request.headers(), extensions);
+    let cleared = is_cleared.then(|| "true".to_owned());
     let info = extensions.get::<Arc<ConnectionInfo>>();
     let certificate = info.and_then(|info| info.certificate_name.clone());
     let host = extensions.get::<AskedHost>().map(|AskedHost(host)| host.clone());
     let address = info.and_then(|info| info.address).map(|ip| ip.to_string());
-    for (name, value) in [(CERTIFICATE_NAME, certificate), (CLIENT_ADDRESS, address), (ASKED_HOST, host)] {
+    for (name, value) in
+        [(CERTIFICATE_NAME, certificate), (CLIENT_ADDRESS, address), (ASKED_HOST, host), (CLEARED, cleared)]
+    {
         request.headers_mut().remove(&name);
         // A name that is invalid in a header cannot be a user's name, so it is left out.
         if let Some(value) = value.and_then(|value| HeaderValue::from_str(&value).ok()) {
@@ -213,6 +224,9 @@ pub fn recall_client<B>(request: &mut http::Request<B>) {
     };
     let (certificate_name, host) = (take(CERTIFICATE_NAME), take(ASKED_HOST));
     let address = take(CLIENT_ADDRESS).and_then(|ip| ip.parse().ok());
+    if take(CLEARED).is_some() {
+        request.extensions_mut().insert(Cleared);
+    }
     if let Some(host) = host {
         request.extensions_mut().insert(AskedHost(host));
     }

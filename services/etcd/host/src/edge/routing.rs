@@ -2,7 +2,7 @@
 //!
 //! | a client selects the keyspace by | |
 //! |---|---|
-//! | the port that it connects to | if a keyspace owns the port; header and host name are then ignored |
+//! | the port that it connects to | if a keyspace owns the port; a request that names another is refused |
 //! | the header `quorate-keyspace: NAME` | for gRPC and plain HTTP |
 //! | the host name that it asks for: `NAME.DOMAIN` | with `--keyspace-domain DOMAIN` |
 //!
@@ -14,8 +14,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::{HeaderMap, HeaderName, Request, Uri, header};
+use http::{HeaderName, Request};
 use parking_lot::Mutex;
+use quorate_admin::pages::host;
 use quorate_api::ApiError;
 use quorate_budget::Client;
 use quorate_kv::DEFAULT_KEYSPACE;
@@ -123,6 +124,9 @@ impl KeyspaceRouter {
             }
         }
         if let Some((name, id)) = &self.own {
+            if self.names_another(name, request) {
+                return Err(ApiError::OtherKeyspacesPort);
+            }
             if tenancy::is_for_cluster(&self.default, name, request.uri().path()) {
                 return Ok(Some(Target::Here(Arc::clone(&self.default))));
             }
@@ -162,6 +166,19 @@ impl KeyspaceRouter {
         let (name, host) = (name.to_owned(), host.to_owned());
         request.extensions_mut().insert(AskedHost(host));
         self.find(&name, request)
+    }
+
+    /// Returns true if a request to the port of the keyspace `own` names another one.
+    fn names_another<B>(&self, own: &str, request: &Request<B>) -> bool {
+        if let Some(name) = request.headers().get(&KEYSPACE) {
+            return name != own;
+        }
+        let domain = &*self.default.node.config.keyspace_domain;
+        let exists =
+            |name: &str| name == DEFAULT_KEYSPACE || self.default.shared.keyspaces.route(name).is_some();
+        !domain.is_empty()
+            && keyspace_of_host(host(request.uri(), request.headers()), domain)
+                .is_some_and(|name| name != own && exists(name))
     }
 
     fn find<B>(&self, name: &str, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
@@ -228,37 +245,9 @@ fn keyspace_of_host<'h>(host: &'h str, domain: &str) -> Option<&'h str> {
     host.strip_suffix(domain)?.strip_suffix('.')
 }
 
-/// Returns the host that a request names, without its port. An IPv6 address with a port also loses its
-/// brackets.
-pub fn host<'r>(uri: &'r Uri, headers: &'r HeaderMap) -> &'r str {
-    let header = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let host = uri.authority().map_or(header, |authority| authority.as_str());
-    match host.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => {
-            host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
-        }
-        _ => host,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn hosts_are_compared_without_their_port() {
-        for (uri, header, expected) in [
-            ("/", "a.b:2379", "a.b"),
-            ("/", "a.b", "a.b"),
-            ("/", "[::1]:2379", "::1"),
-            ("/", "[::1]", "[::1]"),
-            ("http://c:1/", "a.b:2379", "c"),
-            ("/", "", ""),
-        ] {
-            let headers = HeaderMap::from_iter([(header::HOST, header.parse().expect("a header"))]);
-            assert_eq!(host(&uri.parse().expect("a URI"), &headers), expected, "{uri} {header}");
-        }
-    }
 
     #[test]
     fn a_keyspace_is_the_label_before_the_domain() {

@@ -13,8 +13,7 @@ use crate::grpc::credentials;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::authenticator::Credentials;
 
-/// Counts a request towards the quotas of its application, and guards `/metrics`, which names what all
-/// applications own.
+/// Counts a request towards the quotas of its application, and enforces `--protect-metrics`.
 pub fn admit<B>(default: &KeyspaceReplica, client: &Client, request: &Request<B>) -> Result<(), ApiError> {
     if !default.authenticator.is_enabled() {
         return Ok(());

@@ -57,7 +57,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub type ConnectionGuard = mpsc::Sender<Infallible>;
 
 /// Returns true if a request asks for an upgrade to a WebSocket.
-pub fn is_handshake(request: &Request) -> bool {
+fn is_handshake(request: &Request) -> bool {
     let has = |name, wanted: &str| {
         let values = request.headers().get_all(name).into_iter().filter_map(|value| value.to_str().ok());
         values.flat_map(|value| value.split(',')).any(|value| value.trim().eq_ignore_ascii_case(wanted))

@@ -1,13 +1,14 @@
 //! Helpers for the cluster-wide access setting. The setting can [close](crate::keyspace::users) every
 //! keyspace that has no users of its own. A client of a closed keyspace must authenticate as one of the
-//! cluster's users.
+//! cluster's users. The same gRPC service ends tokens.
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_kv::{Command, DirectoryChange, GroupKind};
+use quorate_kv::{AuthChange, Command, DirectoryChange, GroupKind, Principal, Secret, levels};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
+use super::credentials::StreamCredentials;
 
 impl Caller<'_> {
     /// Waits until all members have learned whether keyspaces are closed. Logs and returns the members that
@@ -19,6 +20,19 @@ impl Caller<'_> {
             tracing::warn!(member, "a member has not confirmed who may use the keyspaces");
         }
         unconfirmed
+    }
+
+    /// Closes the keyspaces before authentication is turned on, unless the cluster's level implies that.
+    pub(super) async fn close_keyspaces(&self) -> Result<(), ApiError> {
+        let default = self.as_node();
+        let change = Command::Keyspace(DirectoryChange::CloseKeyspaces(true));
+        let is_needed = self.check_cluster().is_ok()
+            && !default.authenticator.is_enabled()
+            && (change.level()..levels::CLOSED_KEYSPACES).contains(&default.node.level.get());
+        if is_needed {
+            self.propose(&change).await?.outcome?;
+        }
+        Ok(())
     }
 
     /// Returns the keyspaces that need no credentials although the cluster's authentication is on.
@@ -37,6 +51,26 @@ impl Caller<'_> {
 
 #[async_trait]
 impl pb::access_server::Access for Service {
+    async fn log_out(
+        &self,
+        request: Request<pb::LogOutRequest>,
+    ) -> Result<Response<pb::LogOutResponse>, Status> {
+        let credentials = StreamCredentials::of(&request);
+        let (caller, pb::LogOutRequest {}) = self.admit(request)?;
+        let issuer = caller.as_node().issuer();
+        let token = credentials.token().ok_or(ApiError::UserNameEmpty)?;
+        issuer.shared.admin_token.log_out(token);
+        if *caller.principal()? != Principal::Anonymous {
+            issuer.authenticator.tokens.issued_by(token).ok_or(ApiError::SignedTokenStays)?;
+            // This member ends the token even if the others cannot be told.
+            issuer.authenticator.tokens.end(token, issuer.node.now_ms());
+            issuer.shared.changes_of_rights.announce();
+            let change = Command::Auth(Box::new(AuthChange::LogOut { token: Secret(token.to_vec().into()) }));
+            issuer.propose_as_node(&change).await?.outcome.map_err(ApiError::from)?;
+        }
+        Ok(Response::new(pb::LogOutResponse {}))
+    }
+
     async fn keyspace_access_get(
         &self,
         request: Request<pb::KeyspaceAccessGetRequest>,
@@ -44,7 +78,8 @@ impl pb::access_server::Access for Service {
         let (caller, pb::KeyspaceAccessGetRequest {}) = self.admit(request)?;
         caller.check_cluster()?;
         caller.confirm_read().await?;
-        let closed = caller.as_node().cluster.directory().has_closed_keyspaces();
+        let closed =
+            caller.as_node().cluster.directory().are_keyspaces_closed(caller.as_node().node.level.get());
         Ok(Response::new(pb::KeyspaceAccessGetResponse { closed }))
     }
 

@@ -14,11 +14,12 @@ use http::{Extensions, HeaderMap, HeaderName};
 use parking_lot::RwLockReadGuard;
 pub use quorate_admin::Admission;
 use quorate_admin::audit;
+use quorate_admin::protection::Cleared;
 use quorate_api::ApiError;
 use quorate_api::convert::Answering;
 use quorate_api::limits::check_write_size;
 use quorate_api::proto::{self, etcdserverpb as pb};
-use quorate_kv::{Applied, Command, Members, Principal};
+use quorate_kv::{Applied, Command, GroupKind, Members, Principal};
 use tokio::time::Instant;
 use tonic::Request;
 
@@ -109,7 +110,7 @@ unary! {
     writes: ;
     others: KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ReplicasSetRequest, RecoverRequest,
-        KeyspaceAccessGetRequest, KeyspaceAccessSetRequest,
+        KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, LogOutRequest,
 }
 
 /// With this list, a client finds the members that still serve.
@@ -231,6 +232,7 @@ impl Service {
             call_ends,
             requires_leader,
             principal,
+            is_cleared: extensions.get::<Cleared>().is_some(),
         })
     }
 
@@ -257,7 +259,13 @@ impl<'s> Caller<'s> {
         let deadline = group.replica.deadline(None);
         Caller {
             group,
-            admission: Admission { deadline, call_ends: None, requires_leader: false, principal },
+            admission: Admission {
+                deadline,
+                call_ends: None,
+                requires_leader: false,
+                principal,
+                is_cleared: true,
+            },
         }
     }
 
@@ -329,6 +337,12 @@ impl<'s> Caller<'s> {
             None => Ok(()),
             Some(_) => Err(ApiError::OnlyDefaultKeyspace),
         }
+    }
+
+    /// See [`Admission::check_login`].
+    pub async fn check_login(&self, keyspace: u32) -> Result<(), ApiError> {
+        let group = (GroupKind::Keyspace, keyspace);
+        self.admission.check_login(self.group.shared.registry, &self.group.cluster, group).await
     }
 
     pub fn deadline(&self) -> Deadline {

@@ -14,6 +14,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use quorate_api::ApiError;
 use quorate_api::convert::auth::root_permission;
+use quorate_api::metadata::SESSION;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_kv::{
     Applied, Auth, AuthChange, Command, Error, GroupKind, KeyRange, Outcome, Permission, Principal, ROOT,
@@ -75,12 +76,19 @@ impl Caller<'_> {
     }
 
     /// Exchanges a password for a token. The call may queue behind other password checks for as long as the
-    /// client waits.
-    async fn authenticate(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
+    /// client waits. With `is_session`, the token is one that can be ended.
+    async fn authenticate(
+        &mut self,
+        name: &str,
+        password: &str,
+        is_session: bool,
+    ) -> Result<(Header, String), ApiError> {
         for _ in 0..MAX_ATTEMPTS {
             let (auth, header) = self.read_auth().await?;
             if !auth.is_enabled() {
-                return Err(ApiError::AuthNotEnabled);
+                let is_root = name == ROOT && self.check_cluster().is_ok();
+                let token = if is_root { self.as_node().shared.admin_token.log_in(password)? } else { None };
+                return Ok((header, token.ok_or(ApiError::AuthNotEnabled)?));
             }
             let Some(user) = auth.user(name) else {
                 self.authenticator().passwords.pretend().await;
@@ -96,7 +104,9 @@ impl Caller<'_> {
                 self.pace_login(application.id).await?;
             }
             self.renew_deadline();
-            if let Some(token) = self.authenticator().tokens.sign(name, auth.revision())? {
+            if let Some(token) = self.authenticator().tokens.sign(name, auth.revision())?
+                && !(is_session && self.as_node().node.level.get() >= levels::LOGOUT)
+            {
                 return Ok((header, token));
             }
             let (name, token, revision) = (name.to_owned(), random_letters()?, auth.revision());
@@ -122,18 +132,23 @@ impl Caller<'_> {
     /// The login also works while the closed keyspace has no majority, so that an operator can read and back
     /// up a surviving replica. The token grants nothing by itself: each call checks it against the set of
     /// users that applies to the keyspace at that moment.
-    async fn log_in(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
+    async fn log_in(
+        &mut self,
+        name: &str,
+        password: &str,
+        is_session: bool,
+    ) -> Result<(Header, String), ApiError> {
         let group = self.as_node();
         let deadline = group.replica.deadline(Some(CONFIRM_TIMEOUT));
         let is_unconfirmed = group.closed_by().is_some() && group.confirm_read_by(deadline).await.is_err();
         if group.closed_by().is_none() {
-            match self.authenticate(name, password).await {
+            match self.authenticate(name, password, is_session).await {
                 Err(ApiError::AuthNotEnabled) => {}
                 result => return result,
             }
         }
         let default = Service::new(Arc::clone(group.closed_by().ok_or(ApiError::AuthNotEnabled)?));
-        match default.resume(self.admission().clone()).authenticate(name, password).await {
+        match default.resume(self.admission().clone()).authenticate(name, password, is_session).await {
             Ok((_, token)) => Ok((Some(self.answering().header(self.revision())), token)),
             // This replica may be stale, and the keyspace may have its own users by now. So the password may
             // be right after all: report a timeout instead.
@@ -173,8 +188,11 @@ impl pb::auth_server::Auth for Service {
         request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
         let (caller, _) = self.admit(request)?;
+        caller.close_keyspaces().await?;
         let header = caller.change_auth(AuthChange::Enable).await?;
-        if caller.check_cluster().is_ok() && caller.as_node().is_cluster_closed() {
+        let has_keyspaces =
+            || caller.as_node().cluster.directory().live(GroupKind::Keyspace).next().is_some();
+        if caller.check_cluster().is_ok() && caller.as_node().is_cluster_closed() && has_keyspaces() {
             caller.await_closing().await;
         }
         Ok(Response::new(pb::AuthEnableResponse { header }))
@@ -204,8 +222,9 @@ impl pb::auth_server::Auth for Service {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
+        let is_session = request.metadata().contains_key(SESSION);
         let (mut caller, pb::AuthenticateRequest { name, password }) = self.admit(request)?;
-        let (header, token) = caller.log_in(&name, &password).await?;
+        let (header, token) = caller.log_in(&name, &password, is_session).await?;
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
 

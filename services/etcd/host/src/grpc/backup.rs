@@ -47,6 +47,7 @@ pub fn check_root(caller: &Caller<'_>) -> Result<(), ApiError> {
 pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Result<SnapshotStream, ApiError> {
     check_root(caller)?;
     keyspace.confirm_read_by(keyspace.replica.deadline(None)).await?;
+    caller.check_login(keyspace.replica.id).await?;
     Ok(snapshot::begin(keyspace).map_ok(|part| pb::KeyspaceSaveResponse { blob: part.blob }).boxed())
 }
 

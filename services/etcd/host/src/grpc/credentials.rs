@@ -11,7 +11,8 @@ use axum::middleware::Next;
 use axum::response::Response;
 use http::{Extensions, HeaderMap, HeaderValue};
 use quorate_api::ApiError;
-use quorate_kv::Principal;
+use quorate_api::metadata::ADMIN_TOKEN;
+use quorate_kv::{Principal, ROOT};
 
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::authenticator::Credentials;
@@ -57,28 +58,31 @@ impl StreamCredentials {
         StreamCredentials { token: token(headers).cloned(), connection }
     }
 
+    pub fn token(&self) -> Option<&[u8]> {
+        self.token.as_ref().map(without_scheme)
+    }
+
     /// Identifies the stream's caller from the saved credentials.
     ///
     /// # Errors
     /// Returns [`ApiError::InvalidAuthToken`] if the token is not valid, for example because it has expired.
     pub fn identify(&self, group: &KeyspaceReplica) -> Result<Principal, ApiError> {
         let name = self.connection.as_ref().and_then(|connection| connection.certificate_name.as_deref());
-        group.identify(|| Credentials {
-            token: self.token.as_ref().map(without_scheme),
-            certificate_name: name,
-        })
+        group.identify(|| Credentials { token: self.token(), certificate_name: name })
     }
 }
 
-/// Returns the keyspace that issues tokens for `group`: the default one if `group` is closed, else `group`.
-fn issuer(group: &KeyspaceReplica) -> &KeyspaceReplica {
-    group.closed_by().map_or(group, |default| default)
+/// Returns true if the call shows this member's admin token, or a certificate of `root`.
+pub fn is_operator(group: &KeyspaceReplica, headers: &HeaderMap, extensions: &Extensions) -> bool {
+    let Credentials { token, certificate_name } = of(headers, extensions);
+    let mut tokens = headers.get(ADMIN_TOKEN).map(HeaderValue::as_bytes).into_iter().chain(token);
+    certificate_name == Some(ROOT) || tokens.any(|token| group.shared.admin_token.is_valid(token))
 }
 
 /// Returns the index of the log entry that issued the call's token, if this member has yet to apply it. The
 /// call must then wait for that entry, in the middleware that [`routes`](super::routes) installs.
 pub fn early_entry(group: &KeyspaceReplica, headers: &HeaderMap) -> Option<u64> {
-    let group = issuer(group);
+    let group = group.issuer();
     if !group.authenticator.is_enabled() {
         return None;
     }
@@ -95,7 +99,7 @@ pub async fn wait_for_entry(
 ) -> Response {
     let group = match group.default_keyspace() {
         Some(default) if super::backup::is_call(request.uri().path()) => default,
-        _ => issuer(&group),
+        _ => group.issuer(),
     };
     if let Some(entry) = early_entry(group, request.headers()) {
         // A timeout is ignored here: the gRPC services then refuse the token if it is still invalid.

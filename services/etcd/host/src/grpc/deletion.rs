@@ -36,6 +36,7 @@ impl Caller<'_> {
         self.confirm_read().await?;
         let cluster = &self.as_node().cluster;
         let id = cluster.directory().keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?.id;
+        self.check_login(id).await?;
         let Some(change) = trash::move_of(cluster, id).await? else {
             return self.remove_keyspace(name, is_forced).await;
         };

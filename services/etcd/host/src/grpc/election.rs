@@ -16,7 +16,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
+use super::credentials::StreamCredentials;
 use super::queue::{created_at, delete_if, first_of, single, waiters, without_code};
+use crate::keyspace::rights::StreamRights;
 use crate::keyspace::watch_stream::WatchStream;
 
 // The error texts of etcd's client library, which etcd's Election service returns unchanged.
@@ -27,7 +29,11 @@ const NO_LEADER_KEY: &str = "\"leader\" field must be provided";
 /// The maximum number of responses that are queued for the client of one `Observe` call.
 const MAX_ANSWERS: usize = 64;
 
-type Answers = Sender<Result<pb::LeaderResponse, Status>>;
+/// The client of an `Observe` call.
+struct Answers {
+    queue: Sender<Result<pb::LeaderResponse, Status>>,
+    rights: StreamRights,
+}
 
 impl Caller<'_> {
     /// Changes the value of an election candidate's key. Returns the revision of the write.
@@ -44,7 +50,8 @@ impl Caller<'_> {
     /// Sends the client each successive winner (*leader*) of the election, and each value that the leader
     /// proclaims, until the client has gone.
     async fn observe(&mut self, waiters: &KeyRange, answers: &Answers) -> Result<(), ApiError> {
-        while !answers.is_closed() {
+        answers.rights.admit(self.as_node(), self.principal()?, waiters)?;
+        while !answers.queue.is_closed() {
             self.renew_deadline();
             let (revision, leader) = self.find(first_of(waiters)).await?;
             let found = match leader {
@@ -102,11 +109,11 @@ impl Caller<'_> {
     /// Sends an answer. Returns false if the client has gone.
     ///
     /// # Errors
-    /// Fails if the keyspace is closed and the caller is not a known user of the cluster. The keyspace may
-    /// have been closed since the call began.
+    /// Fails if the caller has lost its right since the call began.
     async fn answer(&self, answers: &Answers, revision: i64, kv: KeyValue) -> Result<bool, ApiError> {
         self.as_node().check_if_closed(self.principal()?, |auth, principal| auth.check_known(principal))?;
-        Ok(answers.send(Ok(response(self.answering().header(revision), kv))).await.is_ok())
+        answers.rights.check(self.as_node())?;
+        Ok(answers.queue.send(Ok(response(self.answering().header(revision), kv))).await.is_ok())
     }
 }
 
@@ -117,7 +124,7 @@ async fn next(stream: &mut WatchStream, answers: &Answers) -> Result<Option<Watc
             Some(message) => Ok(Some(message).filter(|message| !message.canceled)),
             None => Err(ApiError::Stopped),
         },
-        () = answers.closed() => Ok(None),
+        () = answers.queue.closed() => Ok(None),
     }
 }
 
@@ -184,18 +191,21 @@ impl pb::election_server::Election for Service {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
+        let rights = StreamRights::new(StreamCredentials::of(&request).token());
         let (caller, request) = self.admit_stream(request)?;
-        let (answers, stream) = mpsc::channel(MAX_ANSWERS);
+        let (queue, stream) = mpsc::channel(MAX_ANSWERS);
+        let answers = Answers { queue, rights };
         let (service, admission) = (self.clone(), caller.admission().clone());
         tokio::spawn(async move {
             let mut caller = service.resume(admission);
             let (group, waiters) = (Arc::clone(caller.as_node()), waiters(&request.name));
             let result = tokio::select! {
                 result = caller.observe(&waiters, &answers) => result,
+                error = answers.rights.withdrawn(&group) => Err(error),
                 () = group.replica.shutdown.draining() => Err(ApiError::Stopped),
             };
             if let Err(error) = result {
-                let _ = answers.send(Err(without_code(error))).await;
+                let _ = answers.queue.send(Err(without_code(error))).await;
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))

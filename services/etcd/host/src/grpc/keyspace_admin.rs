@@ -259,6 +259,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         caller.check_cluster()?;
         let settings = self::settings(settings)?;
         caller.confirm_read().await?;
+        caller.check_login(caller.directory().keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?.id).await?;
         let wanted = caller.wanted_replicas(&settings);
         let before =
             caller.directory().keyspace(&name).map(|keyspace| caller.wanted_replicas(&keyspace.settings));
@@ -292,6 +293,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         caller.confirm_read().await?;
         let directory = caller.directory();
         let keyspace = directory.keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?;
+        caller.check_login(keyspace.id).await?;
         if replicas.is_empty() {
             let change = DirectoryChange::Unpin(vec![keyspace.last_move()]);
             let keyspace = Some(caller.change_keyspace(&name, change).await?);

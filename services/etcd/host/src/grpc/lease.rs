@@ -82,7 +82,10 @@ async fn keep_alive(
     let users = group.users();
     if !matches!(users, Users::None) {
         let principal = caller.identify(group)?;
-        users.check(&principal, |auth, user| group.state.read().check_lease_write_under(auth, user, id))?;
+        users.check(&principal, |auth, user| {
+            auth.renew(user)?;
+            group.state.read().check_lease_write_under(auth, user, id)
+        })?;
     }
     // As in etcd, the response header has the revision from before the renewal.
     let header = Some(group.answering().header(group.revision()));

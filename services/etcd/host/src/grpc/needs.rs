@@ -55,6 +55,7 @@ macro_rules! needs {
 
 needs! {
     Nothing: etcdserverpb { AuthenticateRequest, AuthStatusRequest }
+    Nothing: quorate { LogOutRequest }
     Keys: etcdserverpb { RangeRequest, PutRequest, DeleteRangeRequest, TxnRequest }
     Keys: v3lockpb { LockRequest, UnlockRequest }
     Keys: v3electionpb { CampaignRequest, ProclaimRequest, ResignRequest, LeaderRequest }

@@ -29,6 +29,7 @@ use tonic::{Code, Status};
 use super::admission::{Caller, Service};
 use super::operation::{KvResponse, Read};
 use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::rights::StreamRights;
 use crate::keyspace::watch_stream::WatchStream;
 
 /// The time to live of the lease that is granted if the caller names no lease. That lease is never renewed.
@@ -229,7 +230,15 @@ impl Caller<'_> {
         place: &mut QueuePosition,
     ) -> Result<(), ApiError> {
         place.ends_with_call = true;
-        let result = self.wait_until_first(waiters, place.create_revision).await;
+        let group = self.as_node();
+        let rights = StreamRights::default();
+        let result = match self.principal().and_then(|principal| rights.admit(group, principal, waiters)) {
+            Ok(()) => tokio::select! {
+                result = self.wait_until_first(waiters, place.create_revision) => result,
+                error = rights.withdrawn(group) => Err(error),
+            },
+            refused => refused,
+        };
         if result.is_err()
             && let Some(left) = place.leave()
         {

@@ -90,7 +90,7 @@ impl Caller<'_> {
     async fn check_part(&self, name: &str, txn: &Txn) -> Result<(), ApiError> {
         let auth = self.authenticator().auth();
         let principal = self.principal()?;
-        if auth.check_root(principal).is_ok() {
+        if self.admission().is_cleared && auth.check_root(principal).is_ok() {
             return Ok(());
         }
         if matches!(name, "" | DEFAULT_KEYSPACE) {
@@ -105,6 +105,9 @@ impl Caller<'_> {
             && !keyspace.write_limit.allows(&Command::Txn(Box::default()), keyspace.node.started.elapsed())
         {
             return Err(ApiError::TooManyRequests);
+        }
+        if !self.admission().is_cleared {
+            return self.check_login(route.id()).await;
         }
         let has_users = self.as_node().has_own_users(&route).await.ok_or(ApiError::KeyspaceUnreachable)?;
         if has_users { Err(ApiError::PermissionDenied) } else { Ok(()) }

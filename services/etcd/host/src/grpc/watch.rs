@@ -2,8 +2,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::watch_request::RequestUnion;
 use quorate_api::rpc::{Call, ResponseFuture};
 use quorate_egress::feed::{self, Delivery};
-use quorate_kv::{Auth, KeyRange, Principal, StreamId, WatchCreate};
+use quorate_kv::{StreamId, WatchCreate};
 use tokio::time::{Instant, MissedTickBehavior, timeout};
 use tokio_stream::{Stream, StreamExt};
 use tonic::body::Body;
@@ -28,7 +27,7 @@ use super::credentials::StreamCredentials;
 use super::pacing::paced;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::inputs::WatchInput;
-use crate::keyspace::users::Users;
+use crate::keyspace::rights::StreamRights;
 use crate::keyspace::watch_stream::WatchStream;
 use crate::keyspace::watches::STREAM_CAPACITY;
 use quorate_etcd_memory::CallMemory;
@@ -46,25 +45,6 @@ static FIRST_CHECK: LazyLock<Instant> = LazyLock::new(Instant::now);
 /// avoids a deadlock with a client that waits for the headers before it sends any request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Records whether a stream's watchers were checked against the cluster's users. As in etcd, a watcher is
-/// checked only when it is created. So the stream is ended when its keyspace becomes closed, or switches from
-/// the cluster's users to its own. The client must then create the watchers again, which checks them anew.
-#[derive(Clone, Default)]
-struct Admitted {
-    without_cluster: Arc<AtomicBool>,
-    by_cluster: Arc<AtomicBool>,
-    /// The application that has opened the stream. Its watchers end when it loses its login or its right.
-    application: Arc<OnceLock<Principal>>,
-}
-
-impl Admitted {
-    fn is_revoked(&self, group: &KeyspaceReplica) -> bool {
-        (group.closed_by().is_some() && self.without_cluster.load(Ordering::SeqCst))
-            || (group.authenticator.is_enabled() && self.by_cluster.load(Ordering::SeqCst))
-            || self.application.get().is_some_and(|it| group.check_if_closed(it, Auth::check_known).is_err())
-    }
-}
-
 /// The responses of one watch stream. Dropping this value ends the stream's watchers.
 struct Responses {
     /// The first response, if the handler has already awaited it before sending the response headers.
@@ -73,7 +53,7 @@ struct Responses {
     tail: Option<Bytes>,
     heads: BytesMut,
     stream: WatchStream,
-    admitted: Admitted,
+    rights: Arc<StreamRights>,
     /// Receives the error with which the stream must end.
     end: tokio::sync::oneshot::Receiver<Status>,
     ended: bool,
@@ -92,8 +72,8 @@ impl Responses {
             let status = ready!(Pin::new(&mut self.end).poll(context));
             return Poll::Ready(Err(status.unwrap_or_else(|_| ApiError::Stopped.status())));
         };
-        Poll::Ready(if self.admitted.is_revoked(&self.stream.group) {
-            Err(ApiError::KeyspaceClosed.status())
+        Poll::Ready(if self.rights.check(&self.stream.group).is_err() {
+            Err(ApiError::RightsChanged.status())
         } else if response.size() > i32::MAX as usize {
             Err(Status::out_of_range("the events of a revision exceed 2 GiB: watch with `fragment`"))
         } else {
@@ -151,12 +131,12 @@ async fn watch(service: Arc<Service>, request: Request<Streaming<pb::WatchReques
     let stream = WatchStream::open(&group);
     let memory = memory.unwrap_or_else(|| CallMemory::alone(&group.memory));
     group.watches.send(WatchInput::Owner(stream.id, memory.client));
-    let admitted = Admitted::default();
+    let rights = Arc::new(StreamRights::new(credentials.token()));
     let client =
-        Client { credentials, requires_leader: caller.requires_leader(), admitted: admitted.clone() };
+        Client { credentials, requires_leader: caller.requires_leader(), rights: Arc::clone(&rights) };
     tokio::spawn(serve_requests(group, client, stream.id, requests, stream.messages.clone(), ender));
     let mut responses =
-        Responses { first: None, tail: None, heads: BytesMut::new(), stream, admitted, end, ended: false };
+        Responses { first: None, tail: None, heads: BytesMut::new(), stream, rights, end, ended: false };
     // The headers are sent on return, so await the first response before that. etcd sends both together, so
     // a client may take the headers as proof that its watcher exists and will see its next write.
     if creates_watcher {
@@ -174,25 +154,7 @@ struct Client {
     credentials: StreamCredentials,
     /// True if the client wants the stream to end when there is no leader.
     requires_leader: bool,
-    admitted: Admitted,
-}
-
-impl Client {
-    /// Checks that the client currently may read a range of keys.
-    fn check_read(&self, group: &KeyspaceReplica, range: &KeyRange) -> Result<(), ApiError> {
-        let users = group.users();
-        let principal = self.credentials.identify(group)?;
-        users.check(&principal, |auth, user| auth.access(user)?.read(range))?;
-        if matches!(&users, Users::Cluster(users) if matches!(users.resolve(&principal), Ok(Principal::Application(_))))
-        {
-            _ = self.admitted.application.set(principal);
-        }
-        match users {
-            Users::Cluster(_) => self.admitted.by_cluster.store(true, Ordering::SeqCst),
-            Users::None | Users::Own(_) => self.admitted.without_cluster.store(true, Ordering::SeqCst),
-        }
-        Ok(())
-    }
+    rights: Arc<StreamRights>,
 }
 
 /// Processes a stream's requests until the stream ends or must be ended.
@@ -233,8 +195,8 @@ async fn serve_requests(
                     let _ = ender.send(ApiError::Stopped.status());
                     return;
                 }
-                if client.admitted.is_revoked(&group) {
-                    let _ = ender.send(ApiError::KeyspaceClosed.status());
+                if client.rights.check(&group).is_err() {
+                    let _ = ender.send(ApiError::RightsChanged.status());
                     return;
                 }
                 if group.replica.leadership.leader().is_some() {
@@ -254,7 +216,8 @@ fn take(group: &KeyspaceReplica, client: &Client, stream: StreamId, request: pb:
     let input = match request.request_union {
         Some(RequestUnion::CreateRequest(request)) => {
             let request = create(request);
-            match client.check_read(group, &request.range) {
+            let principal = client.credentials.identify(group);
+            match principal.and_then(|principal| client.rights.admit(group, &principal, &request.range)) {
                 Ok(()) => WatchInput::Create(stream, request),
                 Err(error) => WatchInput::Refuse(stream, in_gos_words(error)),
             }

@@ -11,8 +11,9 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 use quorate_api::proto::quorate::keyspace::Access;
-use quorate_kv::{DirectoryEntry, levels};
-use quorate_node::groups::GroupId;
+use quorate_kv::{DirectoryEntry, GroupKind, levels};
+use quorate_node::Cluster;
+use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::rpc::Interface;
 use quorate_protocol::{NodeId, layout};
 use tokio::time::timeout;
@@ -28,6 +29,8 @@ enum Request {
     Replicas,
     /// Asks the member to answer once it has applied all committed entries of the default keyspace.
     CatchUp,
+    /// Like `Replicas`, for one keyspace, and linearizable.
+    Confirm(GroupId),
 }
 
 struct ReplicaUsers {
@@ -40,7 +43,7 @@ type Replicas = BTreeMap<GroupId, ReplicaUsers>;
 /// The error of a member that could not confirm with a majority that its state is current.
 struct NotCurrent {}
 
-layout!(enum Request "access: unknown request" { 1 => Replicas, 2 => CatchUp });
+layout!(enum Request "access: unknown request" { 1 => Replicas, 2 => CatchUp, 30 => Confirm(keyspace) });
 layout!(struct ReplicaUsers { applied, has_users });
 layout!(
     struct NotCurrent {}
@@ -78,6 +81,26 @@ pub fn without_users(is_cluster_closed: bool) -> Access {
     if is_cluster_closed { Access::Closed } else { Access::Open }
 }
 
+/// See [`HasLogin`](quorate_admin::protection::HasLogin). The default keyspace has none: its users are the
+/// cluster's.
+pub async fn has_login(cluster: &Cluster, id: Option<GroupId>) -> bool {
+    let Some(default) = cluster.host::<KeyspaceReplica>(FIRST_GROUP) else { return true };
+    let directory = cluster.directory();
+    let keyspaces = Vec::from_iter(directory.of_kind(GroupKind::Keyspace));
+    let Some(id) = id else {
+        if keyspaces.is_empty() {
+            return false;
+        }
+        let survey = default.survey_access().await;
+        return keyspaces.iter().any(|(_, it)| matches!(survey.of(it), Access::OwnUsers | Access::Unknown));
+    };
+    let name = keyspaces.iter().find(|(_, it)| it.id == id).map(|(name, _)| *name);
+    match name.and_then(|name| default.shared.keyspaces.route(name)) {
+        Some(route) => default.has_own_users(&route).await != Some(false),
+        None => id != FIRST_GROUP,
+    }
+}
+
 /// These methods must be called on the default keyspace.
 impl KeyspaceReplica {
     pub fn serve_access_calls(self: &Arc<Self>) {
@@ -104,14 +127,21 @@ impl KeyspaceReplica {
         started.filter(|member| !confirmed.contains_key(member)).collect()
     }
 
-    /// Returns true if a keyspace has users of its own, or `None` if no replica answers.
+    /// Returns true if a keyspace has users of its own, or `None` if no replica can confirm that it has none.
     pub async fn has_own_users(self: &Arc<Self>, route: &Route) -> Option<bool> {
         let remote = match route {
-            Route::Here(keyspace) => return Some(keyspace.authenticator.is_enabled()),
+            Route::Here(keyspace) => {
+                if !keyspace.authenticator.is_enabled() {
+                    keyspace.confirm_read().await.ok()?;
+                }
+                return Some(keyspace.authenticator.is_enabled());
+            }
             Route::RemoteKeyspace(remote) => remote,
         };
+        let can_confirm = self.node.level.get() >= levels::CONFIRMED_USERS;
+        let request = if can_confirm { Request::Confirm(remote.id) } else { Request::Replicas };
         for member in &remote.members {
-            let answer = self.node.runtime.spawn(Arc::clone(self).ask_member(member.0, Request::Replicas));
+            let answer = self.node.runtime.spawn(Arc::clone(self).ask_member(member.0, request));
             if let Ok(Ok(Some(replicas))) = timeout(self.node.answer_timeout(), answer).await
                 && let Some((_, replica)) = replicas.into_iter().find(|(id, _)| *id == remote.id)
             {
@@ -128,6 +158,11 @@ impl KeyspaceReplica {
         };
         match request {
             Request::Replicas => Ok(self.shared.keyspaces.all().into_iter().map(users).collect()),
+            Request::Confirm(id) => {
+                let keyspace = self.cluster.host::<KeyspaceReplica>(id).ok_or(NotCurrent {})?;
+                keyspace.confirm_read().await.map_err(|_| NotCurrent {})?;
+                Ok(Replicas::from([users(keyspace)]))
+            }
             Request::CatchUp => {
                 self.confirm_read().await.map(|()| Replicas::new()).map_err(|_| NotCurrent {})
             }

@@ -6,6 +6,8 @@ use quorate_admin::Registry;
 use quorate_api::rpc::{Call, ResponseFuture};
 
 use super::KeyspaceReplica;
+use super::authenticator::AdminToken;
+use super::rights::Changes;
 use super::routes::Keyspaces;
 use crate::metrics::Metrics;
 use quorate_etcd_memory::{KeyspaceMemory, MemberMemory};
@@ -19,6 +21,8 @@ pub struct Shared {
     pub relay_memory: Arc<KeyspaceMemory>,
     /// Signs and verifies the tokens of clients. `None` if the member uses simple tokens instead of JWTs.
     pub signer: Option<Arc<Jwt>>,
+    pub admin_token: AdminToken,
+    pub changes_of_rights: Changes,
     pub registry: &'static Registry,
     pub admin: &'static [AdminService],
 }

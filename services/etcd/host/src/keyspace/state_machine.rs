@@ -16,7 +16,7 @@ use quorate_storage::Store;
 use quorate_wire::{PeerRequest, PeerResponse};
 
 use super::inputs::WatchInput;
-use super::{KeyspaceReplica, StateMachine, corruption, users};
+use super::{KeyspaceReplica, StateMachine, corruption};
 use quorate_node::replica::Replica;
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 
@@ -50,18 +50,26 @@ impl KindHost for KeyspaceReplica {
     }
 
     fn on_applied(&self, state: &StateMachine, outputs: &[Output]) {
+        let mut have_rights_changed = false;
         for output in outputs {
             match output {
                 Output::Executed(Executed { request, applied }, Some(auth)) => {
                     if let (Command::Auth(change), Ok(outcome)) = (&request.command, &applied.outcome) {
-                        self.authenticator.follow(change, outcome, auth, self.node.now_ms());
+                        have_rights_changed |=
+                            self.authenticator.follow(change, outcome, auth, self.node.now_ms());
                     }
                 }
-                Output::Loaded(_) => self.authenticator.replace(state.auth()),
+                Output::Loaded(_) => {
+                    self.authenticator.replace(state.auth());
+                    have_rights_changed = true;
+                }
                 _ => {}
             }
         }
-        self.is_closing.store(users::is_closing(state), Ordering::SeqCst);
+        let is_closing = state.closes_keyspaces();
+        if self.is_closing.swap(is_closing, Ordering::SeqCst) != is_closing || have_rights_changed {
+            self.shared.changes_of_rights.announce();
+        }
         self.capacity.stage(state);
         corruption::follow_alarm(&self.replica, state.meta());
         self.revision.store(state.revision(), Ordering::SeqCst);
@@ -71,7 +79,10 @@ impl KindHost for KeyspaceReplica {
         self.capacity.update(state);
         corruption::follow_alarm(&self.replica, state.meta());
         self.authenticator.replace(state.auth());
-        self.is_closing.store(users::is_closing(state), Ordering::SeqCst);
+        // The entries that the snapshot has replaced may have ended tokens.
+        self.authenticator.tokens.forget_all();
+        self.is_closing.store(state.closes_keyspaces(), Ordering::SeqCst);
+        self.shared.changes_of_rights.announce();
         self.revision.store(state.revision(), Ordering::SeqCst);
         self.watches.send(WatchInput::Jump(state.revision()));
     }

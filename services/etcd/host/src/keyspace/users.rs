@@ -3,7 +3,7 @@
 //! | keyspace's authentication | cluster's authentication | the keyspace | callers are checked |
 //! |---|---|---|---|
 //! | on | | has its own users | against the keyspace's own state, when a command is applied |
-//! | off | on, and the cluster is set to close keyspaces | is *closed* | by this member, against the default keyspace's state |
+//! | off | on, unless an operator has opened the keyspaces | is *closed* | by this member, against the default keyspace's state |
 //! | off | otherwise | is *open* | not at all |
 //!
 //! A keyspace and the default keyspace have separate logs, so the replicas of a closed keyspace could not
@@ -21,8 +21,8 @@ use std::sync::atomic::Ordering;
 use quorate_api::ApiError;
 use quorate_kv::{Auth, Error, Principal};
 
+use super::KeyspaceReplica;
 use super::authenticator::Credentials;
-use super::{KeyspaceReplica, StateMachine};
 
 /// The users against which a keyspace currently checks its callers: none, its own, or the cluster's.
 pub enum Users<'k> {
@@ -84,12 +84,6 @@ pub fn in_default_keyspace(principal: &Principal) -> Result<Principal, ApiError>
     }
 }
 
-/// Returns true if keyspaces without users of their own are closed. `state` must be the default keyspace's.
-pub(super) fn is_closing(state: &StateMachine) -> bool {
-    let directory = state.meta().directory.as_ref();
-    state.auth().is_enabled() && directory.is_some_and(|directory| directory.has_closed_keyspaces())
-}
-
 impl KeyspaceReplica {
     /// Returns true if, as far as this member knows, keyspaces without users of their own are closed: they
     /// require the cluster's users.
@@ -100,6 +94,11 @@ impl KeyspaceReplica {
     /// If this keyspace is closed, returns the default keyspace, against whose users it checks its callers.
     pub fn closed_by(&self) -> Option<&Arc<KeyspaceReplica>> {
         self.default_keyspace().filter(|_| self.is_cluster_closed() && !self.authenticator.is_enabled())
+    }
+
+    /// Returns the keyspace that issues the tokens for this one: the default one if this one is closed.
+    pub fn issuer(&self) -> &KeyspaceReplica {
+        self.closed_by().map_or(self, |default| default)
     }
 
     fn users_of(&self, default: &KeyspaceReplica) -> Users<'_> {

@@ -61,6 +61,7 @@ fn nothing_comes_back_unprotected_if_the_default_keyspace_is_in_use() {
 
     ok(cluster, "user add root:secret");
     ok(cluster, "auth enable");
+    ok(cluster, "auth keyspaces open");
     ok(cluster, "keyspace create live");
     let texts = ["not restored: keyspace default\n", "also those that were here before"];
     fails(cluster, &["restore", text(&folder), ROOT], &texts);

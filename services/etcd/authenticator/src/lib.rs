@@ -1,7 +1,7 @@
 //! Identifies callers.
 //!
 //! Users, roles and permissions are part of the replicated state (`quorate_kv::Auth`), which also checks a
-//! caller's permissions. This module has the parts that cannot be in the replicated state: password
+//! caller's permissions. This crate has the parts that cannot be in the replicated state: password
 //! comparison, tokens, and the user names in client certificates.
 //!
 //! | a caller with | is identified as |
@@ -12,7 +12,9 @@
 //!
 //! While authentication is off, identifying a caller costs one atomic load. A token takes precedence over a
 //! certificate. This rule and the errors are the same as in etcd (`AuthInfoFromCtx`).
+#![forbid(unsafe_code)]
 
+mod admin_token;
 mod passwords;
 mod tokens;
 
@@ -24,10 +26,11 @@ use parking_lot::RwLock;
 use quorate_api::ApiError;
 use quorate_kv::{Auth, AuthChange, Outcome, Principal};
 
+pub use admin_token::AdminToken;
 pub use passwords::Passwords;
 use quorate_config::Config;
+use quorate_group::GroupId;
 use quorate_jwt::Jwt;
-use quorate_node::groups::GroupId;
 pub use tokens::{Tokens, random_letters};
 
 /// The credentials that a call carries.
@@ -49,7 +52,7 @@ pub struct Authenticator {
 impl Authenticator {
     pub fn new(config: &Config, signer: Option<&Arc<Jwt>>, group: GroupId, auth: Arc<Auth>) -> Self {
         let tokens = match signer {
-            Some(signer) => Tokens::signed(Arc::clone(signer), group),
+            Some(signer) => Tokens::signed(Arc::clone(signer), group, config.auth_token_ttl),
             None => Tokens::simple(config.auth_token_ttl),
         };
         let passwords = Passwords::new(config.bcrypt_cost);
@@ -92,12 +95,17 @@ impl Authenticator {
         if self.is_enabled() { Principal::Node } else { Principal::Anonymous }
     }
 
-    /// Updates the authenticator after `change` was applied.
-    pub fn follow(&self, change: &AuthChange, outcome: &Outcome, auth: &Arc<Auth>, now_ms: u64) {
-        if let (AuthChange::Authenticate { name, .. }, Outcome::Authenticated { token }) = (change, outcome) {
-            return self.tokens.remember(token, name, auth.revision(), now_ms);
+    /// Updates the authenticator after `change` was applied. Returns true if a caller may have lost a right.
+    pub fn follow(&self, change: &AuthChange, outcome: &Outcome, auth: &Arc<Auth>, now_ms: u64) -> bool {
+        match (change, outcome) {
+            (AuthChange::Authenticate { name, .. }, Outcome::Authenticated { token }) => {
+                self.tokens.remember(token, name, auth.revision(), now_ms);
+                return false;
+            }
+            (AuthChange::LogOut { token }, _) => self.tokens.end(&token.0, now_ms),
+            _ => self.replace(auth),
         }
-        self.replace(auth);
+        true
     }
 
     /// Replaces the cached users and roles with `auth`. Forgets all tokens if authentication is now off.

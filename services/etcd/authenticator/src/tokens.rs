@@ -3,7 +3,8 @@
 //! A *simple* token consists of random letters and the index of the log entry that issued it:
 //! `GrTaVmPuiQzMyLuv.64`. Each member learns the token by applying that entry. A member forgets the token if
 //! no call to that member uses it within its time to live. A *signed* token ([`Jwt`]) names its user. It is
-//! cached so that its signature is verified once, not for every request.
+//! cached so that its signature is verified once, not for every request. Only a simple token can be ended, so
+//! a member that signs tokens also issues simple ones on request.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use quorate_api::ApiError;
 use quorate_kv::{Auth, Principal, Secret};
 use ring::rand::{SecureRandom, SystemRandom};
 
+use quorate_group::GroupId;
 use quorate_jwt::{Claims, Jwt};
-use quorate_node::groups::GroupId;
 
 /// The number of random letters in a simple (non-JWT) token, such as `GrTaVmPuiQzMyLuv.64`.
 const LETTERS: usize = 16;
@@ -34,16 +35,11 @@ const MAX_SIGNED: usize = 100_000;
 const MAX_SIGNED_MS: u64 = 300_000;
 
 pub struct Tokens {
-    kind: Kind,
-    known: RwLock<TokenTable>,
-}
-
-enum Kind {
-    Simple {
-        ttl_ms: u64,
-    },
-    /// Signed tokens, for the users of the keyspace with this id.
-    Signed(Arc<Jwt>, GroupId),
+    ttl_ms: u64,
+    simple: RwLock<TokenTable>,
+    /// The key for signed tokens, and the keyspace for whose users they are.
+    signer: Option<(Arc<Jwt>, GroupId)>,
+    verified: RwLock<TokenTable>,
 }
 
 #[derive(Default)]
@@ -58,6 +54,7 @@ struct Token {
     /// The auth revision (the version of the users and roles) at which the token was issued.
     revision: u64,
     expires_ms: AtomicU64,
+    is_ended: bool,
 }
 
 impl TokenTable {
@@ -84,36 +81,39 @@ impl Tokens {
     /// default.
     pub fn simple(ttl: Duration) -> Self {
         let ttl = if ttl.is_zero() { DEFAULT_TTL } else { ttl };
-        Tokens { kind: Kind::Simple { ttl_ms: ttl.as_millis() as u64 }, known: RwLock::default() }
+        Tokens {
+            ttl_ms: ttl.as_millis() as u64,
+            simple: RwLock::default(),
+            signer: None,
+            verified: RwLock::default(),
+        }
     }
 
-    pub fn signed(jwt: Arc<Jwt>, group: GroupId) -> Self {
-        Tokens { kind: Kind::Signed(jwt, group), known: RwLock::default() }
+    pub fn signed(jwt: Arc<Jwt>, group: GroupId, simple_ttl: Duration) -> Self {
+        Tokens { signer: Some((jwt, group)), ..Tokens::simple(simple_ttl) }
     }
 
     /// Returns the user that a token belongs to.
     pub fn identify(&self, token: &[u8], auth: &Auth, now_ms: u64) -> Option<Principal> {
-        match &self.kind {
-            Kind::Simple { ttl_ms } => {
-                let known = self.known.read();
-                let token = known.tokens.get(token)?;
-                if token.expires_ms.load(Ordering::Relaxed) <= now_ms {
-                    return None;
-                }
-                // A user who was deleted, or has another password now, has to authenticate again.
-                let user = auth.user(str::from_utf8(&token.user).ok()?)?;
-                if token.revision < user.password_revision {
-                    return None;
-                }
-                token.expires_ms.store(now_ms + ttl_ms, Ordering::Relaxed);
-                Some(Principal::User { name: token.user.clone(), revision: auth.revision() })
-            }
-            Kind::Signed(jwt, group) => self.verify(jwt, *group, token, now_ms),
+        if let Some((jwt, group)) = self.signer.as_ref().filter(|_| self.issued_by(token).is_none()) {
+            return self.verify(jwt, *group, token, now_ms);
         }
+        let known = self.simple.read();
+        let token = known.tokens.get(token)?;
+        if token.is_ended || token.expires_ms.load(Ordering::Relaxed) <= now_ms {
+            return None;
+        }
+        // A user who was deleted, or has another password now, has to authenticate again.
+        let user = auth.user(str::from_utf8(&token.user).ok()?)?;
+        if token.revision < user.password_revision {
+            return None;
+        }
+        token.expires_ms.store(now_ms + self.ttl_ms, Ordering::Relaxed);
+        Some(Principal::User { name: token.user.clone(), revision: auth.revision() })
     }
 
     fn verify(&self, jwt: &Jwt, own: GroupId, token: &[u8], now_ms: u64) -> Option<Principal> {
-        if let Some(known) = self.known.read().tokens.get(token)
+        if let Some(known) = self.verified.read().tokens.get(token)
             && known.expires_ms.load(Ordering::Relaxed) > now_ms
         {
             return Some(Principal::User { name: known.user.clone(), revision: known.revision });
@@ -126,15 +126,14 @@ impl Tokens {
         let left_ms =
             expires.map_or(MAX_SIGNED_MS, |expires| expires.saturating_sub(now).saturating_mul(1000));
         let expires_ms = AtomicU64::new(now_ms + left_ms.min(MAX_SIGNED_MS));
-        let known = Token { user: user.clone(), revision, expires_ms };
-        self.known.write().cache(Bytes::copy_from_slice(token), known, now_ms);
+        let known = Token { user: user.clone(), revision, expires_ms, is_ended: false };
+        self.verified.write().cache(Bytes::copy_from_slice(token), known, now_ms);
         Some(Principal::User { name: user, revision })
     }
 
     /// Returns the index of the log entry that issued a simple token, as written in the token. The token is
     /// not verified.
     pub fn issued_by(&self, token: &[u8]) -> Option<u64> {
-        let Kind::Simple { .. } = self.kind else { return None };
         let digits = token.get(LETTERS..)?.strip_prefix(b".")?;
         str::from_utf8(digits).ok()?.parse().ok()
     }
@@ -146,23 +145,30 @@ impl Tokens {
     /// # Errors
     /// Returns [`ApiError::TokenVerifyOnly`] if the configured key can only verify tokens.
     pub fn sign(&self, user: &str, revision: u64) -> Result<Option<String>, ApiError> {
-        match &self.kind {
-            Kind::Simple { .. } => Ok(None),
-            Kind::Signed(jwt, group) => jwt.sign(*group, user, revision, unix_seconds()).map(Some),
-        }
+        self.signer.as_ref().map(|(jwt, group)| jwt.sign(*group, user, revision, unix_seconds())).transpose()
     }
 
     /// Remembers a token that a log entry has issued.
     pub fn remember(&self, token: &Secret, user: &str, revision: u64, now_ms: u64) {
-        if let Kind::Simple { ttl_ms } = self.kind {
-            let user = Bytes::copy_from_slice(user.as_bytes());
-            let known = Token { user, revision, expires_ms: (now_ms + ttl_ms).into() };
-            self.known.write().insert(token.0.clone(), known, now_ms);
-        }
+        let user = Bytes::copy_from_slice(user.as_bytes());
+        let known = Token { user, revision, expires_ms: (now_ms + self.ttl_ms).into(), is_ended: false };
+        self.simple.write().insert(token.0.clone(), known, now_ms);
+    }
+
+    /// Ends a simple token. It is remembered for a time to live, so that its streams notice.
+    pub fn end(&self, token: &[u8], now_ms: u64) {
+        let expires_ms = (now_ms + self.ttl_ms).into();
+        let ended = Token { user: Bytes::new(), revision: 0, expires_ms, is_ended: true };
+        self.simple.write().insert(Bytes::copy_from_slice(token), ended, now_ms);
+    }
+
+    pub fn is_ended(&self, token: &[u8]) -> bool {
+        self.simple.read().tokens.get(token).is_some_and(|known| known.is_ended)
     }
 
     pub fn forget_all(&self) {
-        self.known.write().tokens.clear();
+        self.simple.write().tokens.clear();
+        self.verified.write().tokens.clear();
     }
 }
 
@@ -220,7 +226,7 @@ mod tests {
         for at in 0..10 * MIN_SWEEP as u64 {
             tokens.remember(&Secret(format!("t.{at}").into()), "u", 5, at);
         }
-        let known = tokens.known.read().tokens.len();
+        let known = tokens.simple.read().tokens.len();
         assert!((1_000..=2 * MIN_SWEEP + 1).contains(&known), "{known}");
     }
 
@@ -229,7 +235,11 @@ mod tests {
         let mut table = TokenTable::default();
         for number in 0..=MAX_SIGNED {
             let token = Bytes::from(number.to_string());
-            table.cache(token.clone(), Token { user: "u".into(), revision: 5, expires_ms: 1.into() }, 0);
+            table.cache(
+                token.clone(),
+                Token { user: "u".into(), revision: 5, expires_ms: 1.into(), is_ended: false },
+                0,
+            );
             assert!(table.tokens.contains_key(&token) && table.tokens.len() <= MAX_SIGNED, "{number}");
         }
     }

@@ -1,0 +1,56 @@
+//! The admin token in a member's data directory, which stands for `root` while authentication is off.
+
+use std::process::Output;
+
+use quorate_harness::cluster::{ADMIN_TOKEN_VARIABLE, bare};
+use quorate_harness::{Cluster, Process, Setup, TIMEOUT, process};
+
+use crate::common::program;
+
+/// Runs a command at a member, with the `admin.env` of the member `of`, or as a stranger.
+fn run(cluster: &Cluster, at: usize, of: Option<usize>, line: &str) -> Output {
+    let file = of.map_or("/dev/null".into(), |of| cluster.data_dir(of).join("admin.env"));
+    let mut shell = bare("sh".as_ref());
+    shell.env_remove(ADMIN_TOKEN_VARIABLE).args(["-c", r#". "$0" && exec "$@""#]).arg(file).arg(program());
+    process::output(shell.args(line.split(' ')).args(["--endpoints", &cluster.endpoint(at)]))
+}
+
+#[track_caller]
+fn assert_refused(output: Output, why: &str) {
+    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(why), "{output:?}");
+}
+
+#[test]
+fn a_backup_of_protected_data_needs_the_token_of_the_member_that_is_asked() {
+    let cluster = Cluster::prepare(Setup::new(program(), 2).flag("--bcrypt-cost=4"));
+    let start = |at| {
+        Process::start(bare(program().as_ref()).env_remove(ADMIN_TOKEN_VARIABLE).args(cluster.words(at)))
+    };
+    let mut members = [0, 1].map(start);
+    members.iter_mut().for_each(|member| member.says("ready to serve client requests"));
+    // One of the members has no replica, and relays the calls.
+    for line in [
+        "keyspace create t --replicas 1",
+        "put k private --keyspace t",
+        "user add root:tenant --keyspace t",
+        "auth enable --keyspace t",
+    ] {
+        cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT);
+    }
+    for at in 0..2 {
+        let backup = format!("backup {}", cluster.home().join(format!("backups-{at}")).display());
+        for line in [&*backup, "keyspace delete t", "user add root:mine"] {
+            assert_refused(run(&cluster, at, None, line), "admin token");
+            assert_refused(run(&cluster, at, Some(1 - at), line), "admin token");
+        }
+        let output = run(&cluster, at, Some(at), &backup);
+        assert!(output.status.success(), "{output:?}");
+    }
+    // Clients that know only users and passwords, such as etcdctl, give it as the password of `root`.
+    let token = std::fs::read_to_string(cluster.data_dir(0).join("admin.token")).expect("a token");
+    for line in ["user add root:secret", "auth enable"] {
+        let output = run(&cluster, 0, None, &format!("{line} --user root:{}", token.trim()));
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert_refused(run(&cluster, 0, Some(0), "keyspace delete t"), "user name is empty");
+}
