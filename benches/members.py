@@ -75,6 +75,7 @@ class Cluster(Quorate):
 
     def prepare(self) -> None:
         super().prepare()
+        self.operate("replicas 3")
         shards = max(len(self.commands), LEAST_SHARDS)
         self.operate(f"cache create bench --memory 1GB --no-password --port {self.cache_port} --shards {shards}")
         self.operate(f"topic create bench --partitions {PARTITIONS}")

@@ -226,6 +226,7 @@ def erasure_coding(run: Run) -> None:
             for side, servers in run.turns(sides):
                 run.record(side, name, **load.figures([servers.load(*words)]))
 
+        ours.until_success(*ours.client_command("replicas", "3"))
         for servers in sides:
             servers.load("put", load.clients, load.size_bytes, count, 600)
         get("copies")

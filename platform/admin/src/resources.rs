@@ -110,6 +110,11 @@ pub trait Resources: Sync {
         trash::restore_group(cluster, item, port, replaced).await
     }
 
+    /// Is called before an item leaves the trash, alone or with its application.
+    async fn prepare_restore(&self, _cluster: &Arc<Cluster>, _item: &Item) -> Result<(), Status> {
+        Ok(())
+    }
+
     /// Fails if a part of a deleted application must stay. The application can then still be restored.
     async fn check_purge(
         &self,

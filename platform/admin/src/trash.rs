@@ -7,7 +7,7 @@ use tonic::Status;
 
 use crate::member::propose;
 
-/// The retention that `quorate init` sets. It also applies to what must go to the trash while that is off.
+/// The retention of a new cluster. It also applies to what must go to the trash while that is off.
 pub const DEFAULT_RETENTION_MS: u64 = 24 * 3600 * 1000;
 
 /// Something in the trash.
@@ -41,9 +41,13 @@ pub async fn deletion(cluster: &Cluster) -> Result<Deletion, Status> {
     Ok(Deletion { deleted_ms, expires_ms: deleted_ms.saturating_add(retention_ms), application: 0 })
 }
 
-/// Returns the change that moves a group to the trash, or `None` if the trash is off.
+/// Returns the change that moves a group to the trash, or `None` if the trash is off, or if the group has no
+/// replica left that it could keep.
 pub async fn move_of(cluster: &Cluster, id: u32) -> Result<Option<DirectoryChange>, Status> {
-    if cluster.directory().administration().trash_retention_ms == 0 {
+    let directory = cluster.directory();
+    let parts = directory.iter().filter(|(_, entry)| directory.cache_of(entry.id) == id);
+    let holders: usize = parts.map(|(_, entry)| entry.replicas.len() + entry.leaving.len()).sum();
+    if directory.administration().trash_retention_ms == 0 || holders == 0 {
         return Ok(None);
     }
     Ok(Some(DirectoryChange::Trash(TrashChange::Delete { id, deletion: deletion(cluster).await? })))

@@ -77,6 +77,11 @@ pub trait Kind: Send + Sync {
         false
     }
 
+    /// Names the credentials and rights that come back with a group, for all groups of the kind together.
+    fn credentials(&self, _name: &str) -> Option<&'static str> {
+        None
+    }
+
     /// Returns a group's own port; 0 if it has none.
     fn port(&self, _group: &pb::SavedGroup) -> u32 {
         0

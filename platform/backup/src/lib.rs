@@ -4,6 +4,7 @@
 //! | module | content |
 //! |---|---|
 //! | `folder` | the folder's layout, its lock, and the manifests of its runs |
+//! | `clusters` | which runs are of the same cluster |
 //! | `sealed` | files that end with their SHA-256 |
 //! | `pool` | the bytes of objects and the batches of topics, which all runs share |
 //! | `session` | calls that are retried, transfers in parallel, and progress |
@@ -17,6 +18,7 @@
 //! streamed.
 #![forbid(unsafe_code)]
 
+mod clusters;
 mod folder;
 mod kind;
 mod location;
@@ -146,6 +148,7 @@ fn summary(run: &str, manifest: &pb::BackupManifest) -> Value {
     json!({
         "run": run,
         "state": state,
+        "cluster": manifest.settings.as_ref().filter(|it| it.cluster != 0).map(|it| format!("{:016x}", it.cluster)),
         "only": manifest.only,
         "begun_ms": manifest.begun_ms,
         "groups": manifest.entries.len(),
@@ -165,10 +168,10 @@ fn list_runs(session: &Session, folder: &Folder) -> Result<()> {
         let text = |field: &str| run[field].as_str().unwrap_or_default().to_owned();
         let number = |field: &str| run[field].as_u64().unwrap_or(0);
         let [groups, versions] = ["groups", "versions"].map(|field| number(field).to_string());
-        vec![text("run"), text("state"), groups, versions, bytes(number("bytes"))]
+        vec![text("run"), text("state"), groups, versions, bytes(number("bytes")), text("cluster")]
     };
     let rows: Vec<Vec<String>> = runs.iter().map(row).collect();
-    let columns = ["RUN", "STATE", "GROUPS", "VERSIONS", "SIZE"];
+    let columns = ["RUN", "STATE", "GROUPS", "VERSIONS", "SIZE", "CLUSTER"];
     session.output.show_rows(&json!({ "runs": runs }), &columns, &rows, with_commas)
 }
 

@@ -109,6 +109,14 @@ impl Location {
         size.map_err(failed(self))
     }
 
+    /// Returns true if the file has this size. False proves nothing, and saves a request for a missing one.
+    pub(crate) fn has_size(&self, size: u64) -> bool {
+        match &self.bucket {
+            Some(bucket) => bucket.probe(&self.key()).is_ok_and(|found| found == Some(size)),
+            None => self.size().is_ok_and(|found| found == size),
+        }
+    }
+
     pub(crate) fn is_present(&self) -> Result<bool> {
         match self.size() {
             Err(ClientError::Io { error, .. }) if error.kind() == ErrorKind::NotFound => Ok(false),

@@ -192,7 +192,7 @@ impl Adder {
 
     /// Adds a file with the bytes that `fill` writes, unless the pool has it or this run is adding it.
     pub fn add(&self, name: Name, size: u64, fill: impl FnOnce(Sink<'_>) -> Result<()>) -> Result<()> {
-        if self.pool.size(name).is_ok_and(|found| found == size) {
+        if self.pool.path(name).has_size(size.saturating_add(SUM_BYTES)) {
             return Ok(());
         }
         let Some(staging) = &self.staging else {

@@ -13,6 +13,7 @@ use quorate_cli::{bytes, counted, now_ms};
 use quorate_client::ClientError;
 use serde_json::json;
 
+use super::clusters::{Origin, origins};
 use super::folder::Folder;
 use super::pool::{Name, Pool};
 use super::session::{Session, in_parallel};
@@ -46,8 +47,8 @@ impl Prune {
     /// Likewise, the runs with the same `--only` are a series of their own.
     fn choose(&self, runs: &[pb::BackupManifest], now_ms: u64) -> BTreeSet<usize> {
         let mut series: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-        for (at, run) in runs.iter().enumerate() {
-            let key = (run.settings.unwrap_or_default().store_id, BTreeSet::from_iter(&run.only));
+        for (at, (run, origin)) in runs.iter().zip(origins(runs)).enumerate() {
+            let key = (origin, BTreeSet::from_iter(&run.only));
             series.entry(key).or_default().push(at);
         }
         let expired = |positions: Vec<usize>| {
@@ -72,6 +73,13 @@ impl Prune {
     pub(super) fn run(self, session: &Session) -> Result<()> {
         let folder = Folder::open_alone(session, &self.dir)?;
         let runs = folder.runs()?;
+        // A folder `runs` that is missing or not mounted does not show that no run needs the pool.
+        if runs.is_empty() {
+            return Err(ClientError::Input(format!(
+                "{} has no finished run: nothing is deleted",
+                folder.path
+            )));
+        }
         let unreadable = |run: &str, error| {
             let remedy =
                 format!("nothing is deleted; if you can do without it, remove {}", folder.run_dir(run));
@@ -80,6 +88,13 @@ impl Prune {
         let manifests = runs.iter().map(|run| folder.manifest(run).map_err(|error| unreadable(run, error)));
         let manifests: Vec<pb::BackupManifest> = manifests.collect::<Result<_>>()?;
         let expired = self.choose(&manifests, now_ms());
+        if let count @ 2.. = origins(&manifests).iter().filter(|it| matches!(it, Origin::Unknown(_))).count()
+        {
+            session.warn(format_args!(
+                "{count} runs from below level 8 do not say which cluster they are of, and stay until you remove \
+                 their folders in `runs`"
+            ));
+        }
         let mut deleted = Vec::new();
         let mut kept = Vec::new();
         let mut records = Vec::new();
@@ -174,13 +189,18 @@ fn sweep(session: &Session, pool: &Pool, records: &[(Group<'_>, Location)]) -> R
 mod tests {
     use super::*;
 
+    fn of_cluster(cluster: u64, store_id: u64) -> pb::BackupManifest {
+        let settings = Some(pb::SavedSettings { cluster, store_id, ..Default::default() });
+        pb::BackupManifest { settings, ..Default::default() }
+    }
+
     /// Returns how many backup runs would be pruned. `runs` has one letter per daily run, ending with
     /// today's: `c` stands for a complete run, and any other letter for an incomplete one.
     fn expired(runs: &str, keep: Option<usize>, keep_days: Option<u64>) -> usize {
         let run = |(letter, day): (char, u64)| {
             let failure = if letter == 'c' { "" } else { "no quorum" }.into();
             let entries = vec![pb::BackupEntry { failure, ..Default::default() }];
-            pb::BackupManifest { begun_ms: day * DAY_MS, entries, ..Default::default() }
+            pb::BackupManifest { begun_ms: day * DAY_MS, entries, ..of_cluster(1, 0) }
         };
         let manifests: Vec<_> = runs.chars().zip(1..).map(run).collect();
         Prune { dir: PathBuf::new(), keep, keep_days }.choose(&manifests, runs.len() as u64 * DAY_MS).len()
@@ -188,19 +208,20 @@ mod tests {
 
     #[test]
     fn the_runs_of_a_new_cluster_do_not_displace_those_of_the_old_one() {
-        let runs = [7, 7, 0, 0, 9, 9].map(|store_id| pb::BackupManifest {
-            settings: Some(pb::SavedSettings { store_id, ..Default::default() }),
-            ..Default::default()
-        });
         let prune = Prune { dir: PathBuf::new(), keep: Some(1), keep_days: None };
-        assert_eq!(prune.choose(&runs, DAY_MS), BTreeSet::from([0, 2, 4]));
+        let chosen = |ids: &[(u64, u64)]| {
+            let runs = Vec::from_iter(ids.iter().map(|&(cluster, store)| of_cluster(cluster, store)));
+            Vec::from_iter(prune.choose(&runs, DAY_MS))
+        };
+        assert_eq!(chosen(&[(1, 0), (1, 7), (2, 0), (2, 0)]), [0, 2]);
+        assert_eq!(chosen(&[(0, 0), (0, 0), (0, 7), (0, 7), (0, 9), (1, 9)]), [2, 4]);
     }
 
     #[test]
     fn a_partial_run_displaces_only_runs_of_the_same_parts() {
         let runs = ["", "a b", "a", "b a"].map(|only| pb::BackupManifest {
             only: only.split_whitespace().map(String::from).collect(),
-            ..Default::default()
+            ..of_cluster(1, 0)
         });
         let prune = Prune { dir: PathBuf::new(), keep: Some(1), keep_days: None };
         assert_eq!(prune.choose(&runs, DAY_MS), BTreeSet::from([1]));

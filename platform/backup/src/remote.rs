@@ -113,7 +113,8 @@ impl Bucket {
         })
     }
 
-    /// Sends a request, and repeats it after a transient failure. A missing object gives `NotFound`.
+    /// Sends a request, and repeats it after a transient failure. Only `NoSuchKey` gives `NotFound`:
+    /// a gateway that lacks a route answers 404, too.
     fn send(&self, request: &Request<'_>) -> io::Result<Response<Bytes>> {
         let mut pauses = RETRY_PAUSES_MS.into_iter();
         loop {
@@ -159,18 +160,20 @@ fn refusal(method: &Method, response: &Response<Bytes>) -> Option<(io::Error, bo
     let status = response.status();
     let field = |path| objects::texts(response.body(), path).ok().and_then(|mut texts| texts.pop());
     // An empty object satisfies no range. The completion of an upload can fail with status 200.
+    // The answer to a `HEAD` has no body, so its caller must judge a 404.
     if status == StatusCode::RANGE_NOT_SATISFIABLE
+        || status == StatusCode::NOT_FOUND && method == Method::HEAD
         || status.is_success() && (method != Method::POST || field("/Error/Code").is_none())
     {
         return None;
     }
     let code = field("/Error/Code").unwrap_or_default();
-    if status == StatusCode::NOT_FOUND && (method == Method::HEAD || code == "NoSuchKey") {
+    if status == StatusCode::NOT_FOUND && code == "NoSuchKey" {
         return Some((io::Error::new(ErrorKind::NotFound, "there is no such object"), false));
     }
     let cause = match field("/Error/Message") {
         Some(message) => format!(": {code}: {message:.300}"),
-        None if status.is_server_error() => String::new(),
+        None if status.is_server_error() || status == StatusCode::NOT_FOUND => String::new(),
         None => ": check the access key, its rights, and AWS_REGION".into(),
     };
     let is_transient =

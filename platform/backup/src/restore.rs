@@ -11,6 +11,7 @@
 //! cluster that was backed up.
 
 mod applications;
+mod rights;
 
 use std::path::PathBuf;
 
@@ -23,7 +24,7 @@ use tonic::Code;
 
 use super::folder::Folder;
 use super::pool::{Name, Pool, Reader};
-use super::session::{Session, has_code};
+use super::session::{Session, has_code, locked};
 use super::{Group, Kinds, Location, Result, census, select};
 
 const NOW_CLOSED: &str = "as in the backup, all keyspaces without users of their own now require the cluster's, also \
@@ -35,7 +36,8 @@ const NOW_CLOSED: &str = "as in the backup, all keyspaces without users of their
 pub struct Restore {
     /// The backup folder, or s3://BUCKET/PREFIX
     dir: PathBuf,
-    /// The run (backup) to restore, as `quorate backup list` shows it
+    /// The run (backup) to restore, as `quorate backup list` shows it; needed if the folder has runs of
+    /// several clusters
     #[arg(long, default_value = "latest")]
     run: String,
     /// Restore only this keyspace, bucket, topic, cache or vhost; can be repeated. Write KIND/NAME, such as
@@ -54,6 +56,7 @@ pub struct Restore {
 /// The restore of one keyspace, bucket, topic, cache or virtual host.
 pub struct Task<'a> {
     pub session: &'a Session,
+    pub manifest: &'a pb::BackupManifest,
     pub entry: &'a pb::BackupEntry,
     pub group: Group<'a>,
     /// The name under which the group is restored.
@@ -84,10 +87,11 @@ impl Restore {
         let folder = Folder::open(session, &self.dir)?;
         let (run, manifest) = select::for_restore(session, &folder, &self.run, only)?;
         let entries = self.checked_entries(session, &manifest)?;
-        let pb::BackupPlanResponse { settings, groups: ref existing } = session.plan()?;
+        let pb::BackupPlanResponse { settings, groups: ref existing, .. } = session.plan()?;
         let is_closed = |settings: Option<pb::SavedSettings>| settings.is_some_and(|it| it.closed_keyspaces);
         let needs_users = manifest.settings.is_some_and(|settings| settings.authentication);
         let pool = &Pool::of(&folder);
+        rights::announce(session, &manifest, &entries);
         let mut restored = Vec::new();
         let mut failed = Vec::new();
         let is_whole = only.is_empty() && manifest.only.is_empty();
@@ -99,9 +103,21 @@ impl Restore {
             let name = self.new_name.as_deref().unwrap_or(group.name);
             let file = group.file(&folder.run_dir(&run));
             let has_owner = applications::is_owned(&manifest, group);
-            match (Task { session, has_owner, entry, group, name, file, existing, skip_damaged, only, pool })
-                .run()
-            {
+            let manifest = &manifest;
+            let task = Task {
+                session,
+                manifest,
+                has_owner,
+                entry,
+                group,
+                name,
+                file,
+                existing,
+                skip_damaged,
+                only,
+                pool,
+            };
+            match task.run() {
                 Ok(()) => restored.push(group),
                 Err(error @ ClientError::Unreachable(_)) => return Err(error),
                 Err(error) => {
@@ -113,23 +129,14 @@ impl Restore {
                 if needs_users && !failed.is_empty() {
                     check_protected(session)?;
                 }
-                failed.extend(restore_settings(session, &manifest)?);
+                failed.extend(restore_settings(session, manifest)?);
                 if is_closed(manifest.settings) && !is_closed(settings) && existing.len() > 1 {
                     session.warn(NOW_CLOSED);
                 }
             }
         }
-        let mut names = Vec::from_iter(restored.iter().map(Group::to_string));
-        names.extend(applications::restore(session, &manifest, &entries, &mut failed)?);
-        session.clear();
-        let applications = names.len() - restored.len();
-        let text = format!("Restored {} from run {run}\n", census(restored.into_iter(), applications));
-        let shown = session.output.show(&json!({ "run": run, "restored": names, "failed": failed }), text);
-        if failed.is_empty() {
-            shown
-        } else {
-            Err(ClientError::Input(format!("not restored: {}", failed.join(", "))))
-        }
+        let applications = applications::restore(session, &manifest, &entries, &mut failed)?;
+        report(session, &run, &restored, applications, &failed)
     }
 
     /// Returns the backup manifest's entries for the groups to be restored, in order.
@@ -156,6 +163,26 @@ impl Restore {
             kind.check_restore(session, &Vec::from_iter(names))?;
         }
         Ok(entries)
+    }
+}
+
+fn report(
+    session: &Session,
+    run: &str,
+    groups: &[Group<'_>],
+    applications: Vec<String>,
+    failed: &[String],
+) -> Result<()> {
+    session.clear();
+    let text = format!("Restored {} from run {run}\n", census(groups.iter().copied(), applications.len()));
+    let restored = Vec::from_iter(groups.iter().map(Group::to_string).chain(applications));
+    let left_out = locked(&session.left_out).clone();
+    let json = json!({ "run": run, "restored": restored, "failed": failed, "settings_left_out": left_out });
+    let shown = session.output.show(&json, text);
+    if failed.is_empty() {
+        shown
+    } else {
+        Err(ClientError::Input(format!("not restored: {}", failed.join(", "))))
     }
 }
 
@@ -188,10 +215,12 @@ fn check_protected(session: &Session) -> Result<()> {
 /// Restores the cluster's settings. This is the first call after the users have been restored. Returns
 /// the settings of kinds that have failed, which do not hold up the groups.
 fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<Vec<String>> {
-    session.call(&pb::SettingsRestoreRequest { settings: manifest.settings }).map(drop).map_err(|error| {
-        let remedy = "the cluster has its users now: the same command goes on, as their root";
-        ClientError::Explained(Box::new(error), remedy.into())
-    })?;
+    let answer =
+        session.call(&pb::SettingsRestoreRequest { settings: manifest.settings }).map_err(|error| {
+            let remedy = "the cluster has its users now: the same command goes on, as their root";
+            ClientError::Explained(Box::new(error), remedy.into())
+        })?;
+    answer.left_out.into_iter().for_each(|text| session.leave_out(text));
     let mut failed = Vec::new();
     for kind in &session.kinds {
         if let Err(error) = kind.restore_settings(session, manifest) {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorate_api::proto::etcdserverpb::StatusRequest;
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::group_health::State;
 use quorate_cli::{bytes, now_ms};
@@ -28,6 +29,8 @@ const CLOCK_SLACK_MS: u64 = 60_000;
 /// How long a backup run waits, after saving all other groups, for groups to regain their majority. The time
 /// is enough for a member to restart.
 const OUTAGE_GRACE: Duration = Duration::from_secs(15);
+
+const APPLICATIONS_LEVEL: u32 = 7;
 
 pub const NO_MAJORITY: &str = "no majority of its replicas is left (see `quorate status`)";
 
@@ -85,15 +88,21 @@ pub fn run(session: &Session, path: &Path, only: &[String]) -> Result<()> {
 
 /// Returns a manifest with all that the run is to save.
 fn plan(session: &Session, only: &[String]) -> Result<pb::BackupManifest> {
-    let pb::BackupPlanResponse { settings, groups } = session.plan()?;
+    let pb::BackupPlanResponse { settings, groups, pins } = session.plan()?;
     let entry = |group| pb::BackupEntry { group: Some(group), ..Default::default() };
     let mut entries = Vec::from_iter(groups.into_iter().map(entry));
     for kind in &session.kinds {
         entries.extend(kind.list(session)?);
     }
     let applications = match session.call(&pb::ApplicationSaveRequest {}) {
-        // A cluster below level 7 has no applications.
-        Err(error) if error.is_unimplemented() || error.says("once all members run release") => Vec::new(),
+        // A cluster below level 7 has no applications. The error alone does not prove that: a gateway's 404
+        // looks the same.
+        Err(error)
+            if (error.is_unimplemented() || error.says("once all members run release"))
+                && session.call(&StatusRequest {})?.level < APPLICATIONS_LEVEL =>
+        {
+            Vec::new()
+        }
         saved => saved?.applications,
     };
     let format = if only.is_empty() { FORMAT } else { PARTIAL_FORMAT };
@@ -102,6 +111,7 @@ fn plan(session: &Session, only: &[String]) -> Result<pb::BackupManifest> {
         settings,
         entries,
         applications,
+        pins,
         only: only.into(),
         ..Default::default()
     };

@@ -1,9 +1,12 @@
 //! What `--only` selects, and which run a restore takes. A *selector* is `NAME`, `KIND/NAME` or `app/NAME`.
 
+use std::collections::BTreeMap;
+
 use quorate_api::proto::quorate as pb;
 use quorate_cli::APPLICATION;
 use quorate_client::ClientError;
 
+use crate::clusters::origins;
 use crate::folder::Folder;
 use crate::session::Session;
 use crate::{Group, Result};
@@ -82,6 +85,28 @@ fn can_be_latest(session: &Session, manifest: &pb::BackupManifest, only: &[Strin
     manifest.only.is_empty() || !only.is_empty() && only.iter().all(has)
 }
 
+/// Fails unless all runs are known to be of one cluster. The newest run of a mixed folder may be that of the
+/// empty cluster that has replaced a lost one.
+fn check_one_cluster(folder: &Folder, runs: &[String]) -> Result<()> {
+    let read = |run: &String| {
+        let unreadable = |error| ClientError::Explained(Box::new(error), "name a run with --run".into());
+        folder.manifest(run).map_err(unreadable)
+    };
+    let manifests: Vec<_> = runs.iter().map(read).collect::<Result<_>>()?;
+    let mut newest =
+        Vec::from_iter(BTreeMap::from_iter(origins(&manifests).into_iter().zip(runs)).into_values());
+    if newest.len() < 2 {
+        return Ok(());
+    }
+    newest.sort_unstable();
+    let named = Vec::from_iter(newest.into_iter().rev().take(5).map(String::as_str)).join(", ");
+    Err(ClientError::Input(format!(
+        "{} may have runs of several clusters, whose newest are {named}: choose one with --run (see `quorate \
+         backup list`)",
+        folder.path
+    )))
+}
+
 /// Returns the run that a restore takes, and the selected part of its manifest.
 pub fn for_restore(
     session: &Session,
@@ -91,6 +116,7 @@ pub fn for_restore(
 ) -> Result<(String, pb::BackupManifest)> {
     let newest = folder.find(wanted)?;
     let candidates = if wanted == newest { vec![newest] } else { folder.runs()? };
+    check_one_cluster(folder, &candidates)?;
     for run in candidates.into_iter().rev() {
         let mut manifest = folder.manifest(&run)?;
         if run == wanted || can_be_latest(session, &manifest, only) {

@@ -33,6 +33,8 @@ pub struct Session {
     pub(crate) timeout: Duration,
     pub(crate) runtime: Handle,
     work: Mutex<Work>,
+    /// The saved settings that a restore has not applied.
+    pub(crate) left_out: Mutex<Vec<String>>,
 }
 
 #[derive(Default)]
@@ -77,6 +79,7 @@ impl Session {
             timeout,
             runtime: Handle::current(),
             work: Mutex::default(),
+            left_out: Mutex::default(),
         };
         let done = tokio::task::spawn_blocking(move || work(&session)).await;
         done.unwrap_or_else(|error| Err(ClientError::Input(error.to_string())))
@@ -171,6 +174,12 @@ impl Session {
     /// Removes the progress line from the terminal, so that something else can be printed.
     pub fn clear(&self) {
         locked(&self.work).progress.clear();
+    }
+
+    /// Reports a saved setting that does not fit the cluster. `text` names it, and says why.
+    pub fn leave_out(&self, text: String) {
+        self.warn(&text);
+        locked(&self.left_out).push(text);
     }
 
     pub fn warn(&self, text: impl std::fmt::Display) {

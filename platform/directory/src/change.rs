@@ -56,6 +56,11 @@ pub enum DirectoryChange {
     IdentifyStore {
         id: u64,
     },
+    /// Requires level 8.
+    Lineage(crate::LineageChange),
+    /// Like [`DefaultReplicas`](Self::DefaultReplicas), but ignored unless
+    /// [`can_raise_replicas`](crate::Directory::can_raise_replicas). Requires level 8.
+    AutomaticReplicas(u32),
     /// Sets the default number of replicas, for groups and volumes that do not set their own. Requires level
     /// 6.
     DefaultReplicas(u32),

@@ -114,7 +114,9 @@ impl Misfit {
             Misfit::Replicas(count) => {
                 write!(
                     f,
-                    "the code {code} would survive fewer lost disks than the cluster's {count} replicas"
+                    "the code {code} would survive fewer lost disks than the cluster's {count} replicas \
+                     (`quorate replicas {}` allows it)",
+                    code.parity + 1
                 )
             }
             Misfit::Zones => write!(

@@ -16,6 +16,12 @@ impl fmt::Debug for Directory {
         if let Some(replicas) = &self.replicas {
             out.field("replicas", replicas);
         }
+        if self.has_automatic_replicas {
+            out.field("has_automatic_replicas", &true);
+        }
+        if self.lineage != Default::default() {
+            out.field("lineage", &self.lineage);
+        }
         if self.has_closed_keyspaces {
             out.field("has_closed_keyspaces", &true);
         }

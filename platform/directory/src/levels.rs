@@ -103,6 +103,9 @@ pub const KAFKA_SECURITY: u32 = 7;
 /// A restore can raise a keyspace's revision.
 pub const REVISION_BUMP: u32 = 7;
 
+/// The cluster has an identity, and remembers the names of deleted keyspaces.
+pub const LINEAGE: u32 = 8;
+
 /// A bucket refuses writes with an error of its own when the memory for indexes is full.
 pub const INDEX_FULL: u32 = 7;
 

@@ -34,6 +34,7 @@ mod error;
 mod kind;
 mod layout;
 pub mod levels;
+mod lineage;
 mod members;
 mod pins;
 mod recalls;
@@ -58,6 +59,7 @@ pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
 pub use erasure::{CodedVolume, Erasure, ErasureChange, Position};
 pub use error::Error;
 pub use kind::{GroupKind, is_system_group};
+pub use lineage::{BLIND_REVISION_STEP, Lineage, LineageChange, revision_after_loss};
 pub use recovery::{Rebuild, Recovery};
 pub use shard_map::{MAX_CACHE_SHARDS, MigrationStep, SLOT_COUNT, ShardMap, SlotMigration, SlotRange};
 pub use sharding::{CacheOptions, CacheSpec, Sharding, ShardingChange};
@@ -86,6 +88,8 @@ pub struct Directory {
     store_id: Option<u64>,
     /// The cluster's default number of replicas, if it has been set.
     replicas: Option<u32>,
+    has_automatic_replicas: bool,
+    lineage: Lineage,
     has_closed_keyspaces: bool,
     recovery: Recovery,
     caches: Caches,
@@ -108,6 +112,8 @@ impl Default for Directory {
             nodes: BTreeMap::new(),
             store_id: None,
             replicas: None,
+            has_automatic_replicas: false,
+            lineage: Lineage::default(),
             has_closed_keyspaces: false,
             recovery: Recovery::default(),
             caches: Caches::default(),
@@ -168,6 +174,7 @@ impl Directory {
     /// Sets the cluster's default number of replicas; 0 restores the built-in default.
     pub fn set_default_replicas(&mut self, replicas: u32) {
         self.replicas = (replicas > 0).then_some(replicas);
+        self.has_automatic_replicas = false;
     }
 
     /// Returns the number of replicas that a group or volume should have, or `None` if it should have a
@@ -255,6 +262,8 @@ impl Directory {
             }
             DirectoryChange::Remove { id } => self.remove(*id)?,
             DirectoryChange::Sharding(change) => self.change_sharding(change, voters)?,
+            DirectoryChange::Lineage(change) => self.change_lineage(change),
+            DirectoryChange::AutomaticReplicas(replicas) => self.raise_replicas(*replicas),
             DirectoryChange::IdentifyStore { id } => self.identify_store(*id),
             DirectoryChange::DefaultReplicas(replicas) => self.set_default_replicas(*replicas),
             DirectoryChange::CloseKeyspaces(is_closed) => self.close_keyspaces(*is_closed),
@@ -282,7 +291,7 @@ impl Directory {
                 self.check_port(name, settings.port)?;
                 self.keyspaces.get_mut(name).ok_or(Error::NotFound)?.settings = *settings;
             }
-            DirectoryChange::Delete { name } => _ = self.keyspaces.remove(name).ok_or(Error::NotFound)?,
+            DirectoryChange::Delete { name } => self.remove_named(name)?,
             DirectoryChange::Place(placed) => self.place(placed, voters)?,
             DirectoryChange::Settle(placed) => self.settle(placed),
             DirectoryChange::SettleMoves(moves) => self.settle_moves(moves),
@@ -313,12 +322,17 @@ impl Directory {
         Ok(&mut self.keyspaces.values_mut().find(|entry| entry.id == id).ok_or(Error::NotFound)?.settings)
     }
 
+    fn remove_named(&mut self, name: &str) -> Result<(), Error> {
+        self.remove_entry(self.get(name).ok_or(Error::NotFound)?.id);
+        Ok(())
+    }
+
     fn remove(&mut self, id: u32) -> Result<(), Error> {
         if self.is_further_shard(id) || self.coded_volume(id).is_some() {
             return Err(Error::NotFound);
         }
         self.volumes.remove(&id);
-        self.keyspaces.retain(|_, group| group.id != id);
+        self.remove_entry(id);
         self.forget_removed_caches();
         Ok(())
     }
@@ -421,6 +435,7 @@ impl Directory {
             ..DirectoryEntry::default()
         };
         self.volumes.extend((GroupKind::of(&name) == GroupKind::Volume).then(|| (keyspace.id, name.clone())));
+        self.lineage.record_creation(&name, keyspace.id);
         self.keyspaces.insert(name, keyspace);
         Ok(())
     }

@@ -29,6 +29,11 @@ impl Rebuild {
         Rebuild { member, index: (last / INDEX_STEP + 1).saturating_mul(INDEX_STEP) }
     }
 
+    /// Returns true if the entry at `index`, which follows that at `applied`, is the entry of a rebuild.
+    pub fn is_gap(applied: u64, index: u64) -> bool {
+        index.is_multiple_of(INDEX_STEP) && index > applied.saturating_add(1)
+    }
+
     /// Returns how often a group was rebuilt from a single replica before its log reached this index.
     pub fn count_before(index: u64) -> u64 {
         index / INDEX_STEP

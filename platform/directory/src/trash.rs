@@ -110,6 +110,7 @@ impl Directory {
             return Err(Error::NotFound);
         }
         let (name, mut entry) = self.take(id)?;
+        self.lineage.record_deletion(&name, id);
         self.trash.insert(id, Trashed { deletion, port: core::mem::take(&mut entry.settings.port) });
         self.keyspaces.insert(format!("{name}~{id}"), entry);
         self.reconcile_shards(id);

@@ -71,8 +71,8 @@ pub struct Context<O> {
 }
 
 /// The behaviour of a kind of group. The fields of the implementing type are not replicated or saved, so they
-/// are lost when the process ends. The replicated data is in [`Kind::State`], which only [`Kind::apply`] can
-/// change.
+/// are lost when the process ends. The replicated data is in [`Kind::State`], which only [`Kind::apply`] and
+/// [`Kind::on_rebuild`] can change.
 pub trait Kind {
     type State: Replicated;
     type Command;
@@ -96,6 +96,10 @@ pub trait Kind {
         command: Self::Command,
         context: &mut Context<Self::Output>,
     );
+
+    /// Called when the group is rebuilt from this replica, and may have lost entries. All other replicas copy
+    /// the result, so the change may depend on the time.
+    fn on_rebuild(&mut self, _state: &mut Self::State, _context: &mut Context<Self::Output>) {}
 
     fn step(&mut self, _state: &Self::State, _input: Self::Input, _context: &mut Context<Self::Output>) {}
 

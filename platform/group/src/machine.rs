@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
-use quorate_kv::{Directory, Members};
+use quorate_kv::{Directory, Members, Rebuild};
 use quorate_protocol::codec::Malformed;
 use quorate_protocol::{Entry, EntryKind, Index, LogId, Membership, NodeId, ReadId, Role};
 
@@ -166,6 +166,9 @@ impl<K: Kind> Machine<K> {
             let (index, ballot) = position(id);
             match content {
                 Content::Config(membership) => {
+                    if Rebuild::is_gap(state.store().meta().applied_index, index) {
+                        self.kind.on_rebuild(state, &mut context);
+                    }
                     state.store_mut().apply_config(index, ballot, &membership);
                     continue;
                 }

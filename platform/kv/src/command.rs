@@ -237,6 +237,13 @@ pub enum Command {
     Compact {
         revision: i64,
     },
+    /// If the revision is less than `below`, raises it to `to` and compacts all earlier ones. It needs no
+    /// level: below level 8, only the founders of a restored cluster propose it, whose state no earlier
+    /// release can open.
+    SkipRevisions {
+        below: i64,
+        to: i64,
+    },
     /// Creates a lease. The id (never 0) and the time to live have been determined before the proposal.
     LeaseGrant {
         id: LeaseId,
@@ -271,6 +278,9 @@ impl Command {
         match self {
             Command::Level(level) => *level,
             Command::Load(_) => 4,
+            Command::Keyspace(DirectoryChange::Lineage(_) | DirectoryChange::AutomaticReplicas(_)) => {
+                crate::levels::LINEAGE
+            }
             Command::Member(MemberChange::Voters { .. } | MemberChange::Policy(_)) => {
                 crate::levels::OBSERVERS
             }

@@ -36,6 +36,7 @@ layout!(enum Command "command: unknown kind" {
     13 => Level(level),
     14 => Load(load),
     15 => Events(events),
+    80 => SkipRevisions { below, to },
 });
 
 // Keys and transactions.

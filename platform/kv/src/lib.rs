@@ -77,6 +77,7 @@ pub use quorate_directory::{
     DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement, Rebuild,
     Recovery, TrashChange, Trashed, is_system_group, levels, original_name,
 };
+pub use quorate_directory::{BLIND_REVISION_STEP, Lineage, LineageChange, revision_after_loss};
 pub use quorate_directory::{
     CacheOptions, CacheSpec, MAX_CACHE_SHARDS, MigrationStep, SLOT_COUNT, ShardMap, Sharding, ShardingChange,
     SlotMigration, SlotRange,

@@ -13,7 +13,7 @@
 //! 1. The index contains exactly the key and revision of every record in the storage; for each key, the
 //!    index's copies of `create_revision`, `version` and `lease` equal those in the key's newest record.
 //! 2. If a live key has a lease, that lease exists, and the key is in the key set of that lease only.
-//! 3. `meta.revision` is the main revision of the newest change ever (1 if none); no record is newer.
+//! 3. `meta.revision` is the main revision of the newest change or skip (1 if none); no record is newer.
 //! 4. A refused command changes only the applied index and ballot: all checks come before the first change,
 //!    permissions first.
 //! 5. A compaction removes its records gradually. Reads, digests and hashes do not depend on how far it has
@@ -221,6 +221,7 @@ impl<S: Storage> State<S> {
             }
             Command::Txn(txn) => self.txn(txn, change).map(Outcome::Txn),
             Command::Compact { revision } => self.compact(*revision).map(|()| Outcome::Compact),
+            Command::SkipRevisions { below, to } => Ok(self.skip_revisions_if_below(*below, *to)),
             Command::LeaseGrant { id, ttl } => self.lease_grant(*id, *ttl),
             Command::LeaseRevoke { id } => self.lease_revoke(*id, change),
             Command::Publish(publish) => {

@@ -20,7 +20,7 @@ use crate::event_log::EventLog;
 use crate::maintenance::Maintenance;
 use crate::members::{Member, Members};
 use crate::record::{LeaseId, Record, Revision};
-use quorate_directory::Directory;
+use quorate_directory::{Directory, Lineage};
 
 /// The metadata of a checkpoint.
 #[derive(Clone, PartialEq, Eq)]
@@ -85,6 +85,20 @@ impl Meta {
     pub fn founding(members: impl IntoIterator<Item = Member>, membership: Bytes) -> Meta {
         let members = Arc::new(Members::founding(members));
         Meta { applied_index: 1, members, membership, ..Meta::default() }
+    }
+
+    /// Marks the first state of a cluster as restored from a snapshot: see [`Lineage::restored_revision`].
+    pub fn marked_as_restored(mut self) -> Meta {
+        Arc::make_mut(self.directory.get_or_insert_default())
+            .set_lineage(Lineage::restored_at(self.revision));
+        self
+    }
+
+    /// Makes a state without records begin at `revision`, if there is one, as if all earlier ones had been
+    /// compacted.
+    pub fn beginning_at(self, revision: Option<i64>) -> Meta {
+        let Some(revision) = revision else { return self };
+        Meta { revision, compact_revision: revision, finished_compaction: revision, ..self }
     }
 }
 

@@ -26,6 +26,7 @@ pub fn validate(command: &Command, max_txn_ops: usize) -> Result<(), Error> {
         Command::Txn(txn) => validate_txn(txn, max_txn_ops),
         Command::LeaseGrant { ttl, .. } if *ttl > MAX_TTL => Err(Error::LeaseTtlTooLarge),
         Command::Compact { .. }
+        | Command::SkipRevisions { .. }
         | Command::LeaseGrant { .. }
         | Command::LeaseRevoke { .. }
         | Command::Publish(_)

@@ -189,6 +189,8 @@ const ADMINISTRATION: u8 = 14;
 const TRASH: u8 = 15;
 const APPLICATIONS: u8 = 16;
 const EVENTS: u8 = 17;
+const LINEAGE: u8 = 80;
+const AUTOMATIC_REPLICAS: u8 = 81;
 const SHARDING: u8 = 90;
 const VOTING: u8 = 40;
 const BALANCING: u8 = 50;
@@ -244,14 +246,7 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         out.u8(BALANCING);
         directory.balancing().encode(&mut out);
     }
-    if let Some(directory) = meta.directory.as_ref().filter(|it| !it.sharding().is_empty()) {
-        out.u8(SHARDING);
-        directory.sharding().encode(&mut out);
-    }
-    if let Some(directory) = meta.directory.as_ref().filter(|it| *it.erasure() != Default::default()) {
-        out.u8(ERASURE);
-        directory.erasure().encode(&mut out);
-    }
+    meta.directory.iter().for_each(|directory| put_last_parts(&mut out, directory));
     out.into_bytes()
 }
 
@@ -299,6 +294,25 @@ fn put_later_parts(out: &mut Writer, directory: &Directory) {
     }
 }
 
+/// Writes the parts of the directory from [`LINEAGE`] to [`ERASURE`].
+fn put_last_parts(out: &mut Writer, directory: &Directory) {
+    if *directory.lineage() != Default::default() {
+        out.u8(LINEAGE);
+        directory.lineage().encode(out);
+    }
+    if directory.has_automatic_replicas() {
+        out.u8(AUTOMATIC_REPLICAS);
+    }
+    if !directory.sharding().is_empty() {
+        out.u8(SHARDING);
+        directory.sharding().encode(out);
+    }
+    if *directory.erasure() != Default::default() {
+        out.u8(ERASURE);
+        directory.erasure().encode(out);
+    }
+}
+
 pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
     // Copy the decoded values: slices of `bytes` would keep a whole block of an image in memory.
     let mut input = Reader::copying(bytes);
@@ -329,6 +343,8 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             CLOSED_KEYSPACES => directory_of(&mut meta).close_keyspaces(true),
             RECOVERY => directory_of(&mut meta).set_recovery(Decode::decode(&mut input)?),
             CACHES => directory_of(&mut meta).set_caches(Decode::decode(&mut input)?),
+            LINEAGE => directory_of(&mut meta).set_lineage(Decode::decode(&mut input)?),
+            AUTOMATIC_REPLICAS => directory_of(&mut meta).mark_replicas_as_automatic(),
             SHARDING => directory_of(&mut meta).set_sharding(Decode::decode(&mut input)?),
             ERASURE => directory_of(&mut meta).set_erasure(Decode::decode(&mut input)?),
             PINS => directory_of(&mut meta).set_pins(Decode::decode(&mut input)?),

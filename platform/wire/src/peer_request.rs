@@ -74,6 +74,11 @@ pub enum PeerRequest {
     Progress,
     /// Tells a keyspace to refuse new transactions across groups, before its deletion. Needs cluster level 6.
     Retire,
+    /// Tells a keyspace in the trash to raise its revision to `to`. The answer is that of
+    /// [`Keyspace`](Self::Keyspace). Needs cluster level 8.
+    SkipRevisions {
+        to: i64,
+    },
     /// Announces what the sender's failure detector has found. Needs cluster level 7.
     Condition {
         /// The encoded condition, opaque to this crate.
@@ -226,6 +231,7 @@ layout!(enum PeerRequest "question: unknown kind" {
     13 => Room,
     14 => Progress,
     15 => Retire,
+    80 => SkipRevisions { to },
     16 => Condition { condition },
     17 => Position,
 });

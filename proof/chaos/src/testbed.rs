@@ -117,6 +117,8 @@ impl Testbed {
     }
 
     fn create_users(&self) -> Result<()> {
+        // The faults are aimed at groups of three replicas.
+        retry(TIMEOUT, || self.operate("replicas 3"))?;
         for line in [
             "user add root --no-password",
             "user grant-role root root",

@@ -49,6 +49,8 @@ pub struct Setup {
     /// level, and raises it only while all members answer. So a test that stops a member too early would
     /// keep the level low.
     pub level: Option<u32>,
+    /// The number of replicas that an operator chooses once the cluster has reached `level`.
+    pub replicas: Option<u32>,
 }
 
 impl Setup {
@@ -68,6 +70,7 @@ impl Setup {
             amqp_scheme: None,
             shifts_ports: false,
             level: None,
+            replicas: None,
         }
     }
 
@@ -151,6 +154,7 @@ impl Cluster {
         for member in self.members.iter_mut().flatten() {
             member.says(&format!("the cluster is at level {level}"));
         }
+        self.choose_replicas();
     }
 
     /// Starts all members that are not running, and waits until every member serves clients.

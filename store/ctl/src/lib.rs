@@ -11,4 +11,4 @@ mod restore;
 
 pub use commands::{Command, Output, add_master_key, backup_kinds, follow, run};
 pub use process::exit_code;
-pub use restore::{Restore, RestoreFn};
+pub use restore::{RIGHTS_OF_SNAPSHOT, Restore, RestoreFn};

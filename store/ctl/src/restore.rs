@@ -6,6 +6,9 @@ use std::path::PathBuf;
 /// user.
 pub type RestoreFn = fn(&Restore) -> Result<(), String>;
 
+/// Is printed whenever a snapshot is restored or loaded. A snapshot does not say when it was taken.
+pub const RIGHTS_OF_SNAPSHOT: &str = "users, passwords and roles are the snapshot's: withdraw again what you have withdrawn since it was taken";
+
 /// Create the data directory for a member of a new cluster from a snapshot
 #[derive(Debug, Clone, clap::Args)]
 pub struct Restore {
@@ -34,11 +37,14 @@ pub struct Restore {
     /// Do not verify the snapshot's hash; needed for a copy of a member's `db` file, which has no hash
     #[arg(long)]
     pub skip_hash_check: bool,
-    /// Add this number to the snapshot's revision, so that it exceeds every revision that clients have seen
+    /// Continue at the snapshot's revision, with its history. Clients that have seen later revisions then
+    /// miss changes. Give it to all members or to none
+    #[arg(long)]
+    pub keep_history: bool,
+    /// Raise the revision by at least this number
     #[arg(long, default_value_t = 0)]
     pub bump_revision: u64,
-    /// Compact the history up to the new revision, so that clients must restart their watches; needs
-    /// --bump-revision
-    #[arg(long, requires = "bump_revision")]
+    /// Compact the history up to the new revision. That happens anyway, unless --keep-history is given
+    #[arg(long, requires = "bump_revision", conflicts_with = "keep_history")]
     pub mark_compacted: bool,
 }

@@ -113,6 +113,20 @@ async fn check_new(
     others.is_empty().then_some(false).ok_or_else(|| Status::failed_precondition(why()))
 }
 
+/// Gives a saved application the credentials, grants and quotas of the one of its name that was deleted last,
+/// so that its restore undoes no revocation. Returns false if the trash has none.
+fn take_rights_from_trash(cluster: &Cluster, saved: &mut Application) -> Result<bool, Status> {
+    let auth = users(cluster)?;
+    let deleted = auth.applications().all().filter(|it| it.name == saved.name && it.deletion().is_some());
+    let Some(last) = deleted.max_by_key(|it| it.deletion().map(|deletion| deletion.deleted_ms)) else {
+        return Ok(false);
+    };
+    saved.credentials.clone_from(&last.credentials);
+    saved.grants.clone_from(&last.grants);
+    saved.quota = last.quota;
+    Ok(true)
+}
+
 /// Marks a failure after a change has been recorded. Such a call leaves an event.
 pub fn unfinished(cause: Status) -> Status {
     Status::aborted(format!("{}; the change is recorded, but is not complete", cause.message()))
@@ -298,7 +312,9 @@ impl pb::applications_server::Applications for Applications {
         request: Request<pb::ApplicationRestoreRequest>,
     ) -> RpcResult<pb::ApplicationRestoreResponse> {
         let (caller, request) = self.0.admit(request)?;
-        let saved = messages::restore(request.saved.unwrap_or_default(), new_id())?;
+        let mut saved = messages::restore(request.saved.unwrap_or_default(), new_id())?;
+        caller.confirm_read().await?;
+        let from_trash = take_rights_from_trash(caller.cluster(), &mut saved)?;
         let remedy = "delete that first, or restore only the parts";
         let existed = check_new(
             caller.cluster(),
@@ -315,11 +331,11 @@ impl pb::applications_server::Applications for Applications {
                 .named(&saved.name)
                 .is_some_and(|it| it.phase != Phase::Creating || it.credentials != saved.credentials);
         if request.dry_run {
-            return Ok(Response::new(pb::ApplicationRestoreResponse { existed }));
+            return Ok(Response::new(pb::ApplicationRestoreResponse { existed, from_trash }));
         }
         let id = record(caller.cluster(), saved).await?.id;
         run(&caller, |cluster, registry| async move { upkeep::settle(&cluster, registry, id, true).await })
             .await?;
-        Ok(Response::new(pb::ApplicationRestoreResponse { existed }))
+        Ok(Response::new(pb::ApplicationRestoreResponse { existed, from_trash }))
     }
 }

@@ -4,36 +4,39 @@
 //! Members keep no state of a backup or restore in memory. Any state that must outlast a call is stored in
 //! the group that is being saved or restored. So a client can continue at another member.
 
+mod settings;
+
 use quorate_admin::transfer::Answers;
-use quorate_admin::{Caller, Registry, Service, propose, trash, users};
+use quorate_admin::{Caller, Registry, Service, propose, trash};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::RpcResult;
 use quorate_etcd_host::grpc::backup::{self as keyspaces, LoadStream, SnapshotStream};
 use quorate_etcd_host::grpc::gate::resume;
 use quorate_kafka_admin::backup as topics;
-use quorate_kv::{Command, DEFAULT_KEYSPACE, Directory, DirectoryChange, TrashChange};
+use quorate_kv::{Command, DEFAULT_KEYSPACE, DirectoryChange, Meta};
 use quorate_s3_admin::backup::{blobs, buckets};
 use quorate_s3_admin::{in_object_store, object_store};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
+use crate::defaults;
+
 pub struct Backups(pub Service);
 
-fn plan(registry: &Registry, directory: &Directory, authentication: bool) -> pb::BackupPlanResponse {
+fn plan(registry: &Registry, meta: &Meta) -> pb::BackupPlanResponse {
+    let directory = &*meta.directory.clone().unwrap_or_default();
     let mut groups = vec![(DEFAULT_KEYSPACE, pb::saved_group::Kind::Keyspace(Default::default()))];
     for (kind, describe) in registry.services.iter().filter_map(|it| Some((it.kind, it.backup?))) {
         groups.extend(directory.live(kind).map(|(name, entry)| (name, describe(directory, entry))));
     }
     let groups =
         groups.into_iter().map(|(name, kind)| pb::SavedGroup { name: name.into(), kind: Some(kind) });
-    let settings = pb::SavedSettings {
-        replicas: directory.chosen_replicas().unwrap_or(0),
-        closed_keyspaces: directory.has_closed_keyspaces(),
-        authentication,
-        store_id: directory.store_id().unwrap_or(0),
-        trash_retention_ms: directory.administration().trash_retention_ms,
-    };
-    pb::BackupPlanResponse { settings: Some(settings), groups: groups.collect() }
+    let settings = Some(settings::save(directory, meta));
+    pb::BackupPlanResponse {
+        settings,
+        groups: groups.collect(),
+        pins: settings::pins(directory, &meta.members),
+    }
 }
 
 /// Refuses a call if the cluster's level is below 6, because backups need level 6. Waits briefly before it
@@ -58,9 +61,10 @@ impl pb::backups_server::Backups for Backups {
         request: Request<pb::BackupPlanRequest>,
     ) -> Result<Response<pb::BackupPlanResponse>, Status> {
         let (caller, pb::BackupPlanRequest {}) = self.admit(request).await?;
+        defaults::await_identity(caller.cluster()).await?;
         caller.confirm_read().await?;
-        let cluster = caller.cluster();
-        Ok(Response::new(plan(caller.gate().registry(), &cluster.directory(), users(cluster)?.is_enabled())))
+        let meta = caller.cluster().read_meta(Meta::clone).ok_or(ApiError::Stopped)?;
+        Ok(Response::new(plan(caller.gate().registry(), &meta)))
     }
 
     async fn backup_record(
@@ -82,8 +86,8 @@ impl pb::backups_server::Backups for Backups {
         request: Request<pb::SettingsRestoreRequest>,
     ) -> Result<Response<pb::SettingsRestoreResponse>, Status> {
         let (caller, pb::SettingsRestoreRequest { settings }) = self.admit(request).await?;
-        let pb::SavedSettings { replicas, closed_keyspaces, trash_retention_ms, .. } =
-            settings.unwrap_or_default();
+        let saved = settings.unwrap_or_default();
+        let closed_keyspaces = saved.closed_keyspaces;
         caller.confirm_read().await?;
         let directory = caller.cluster().directory();
         if closed_keyspaces && !directory.has_closed_keyspaces() {
@@ -91,18 +95,8 @@ impl pb::backups_server::Backups for Backups {
             caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
             resume(&caller).0.await_closing().await;
         }
-        if trash_retention_ms > directory.administration().trash_retention_ms {
-            let change = DirectoryChange::Trash(TrashChange::Retention(trash_retention_ms));
-            propose(caller.cluster(), Command::Keyspace(change)).await?;
-        }
-        // Never lower the number of replicas of existing groups here: only `quorate replicas` checks that
-        // doing so is safe.
-        let is_safe = directory.is_empty() || replicas >= directory.default_replicas();
-        if replicas > 0 && directory.chosen_replicas().is_none() && is_safe {
-            let change = Command::Keyspace(DirectoryChange::DefaultReplicas(replicas));
-            caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
-        }
-        Ok(Response::new(pb::SettingsRestoreResponse {}))
+        let left_out = settings::restore(caller.cluster(), &saved).await?;
+        Ok(Response::new(pb::SettingsRestoreResponse { left_out }))
     }
 
     type KeyspaceSaveStream = SnapshotStream;
@@ -124,7 +118,7 @@ impl pb::backups_server::Backups for Backups {
     ) -> Result<Response<LoadStream>, Status> {
         let (caller, parts) = self.admit(request).await?;
         let (caller, keyspace) = resume(&caller);
-        Ok(Response::new(keyspaces::restore_with_bump(&caller, keyspace, parts).await?))
+        Ok(Response::new(keyspaces::restore(&caller, keyspace, parts).await?))
     }
 
     async fn bucket_hold(

@@ -1,15 +1,32 @@
-//! The stricter defaults of a cluster that has its own authority.
+//! What a cluster sets by itself, however it was founded. Only [`initialize`] is for `quorate init` alone.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_admin::trash::DEFAULT_RETENTION_MS;
 use quorate_admin::{confirm_read, propose, users};
-use quorate_kv::{AuthChange, Command, DirectoryChange, ROOT, Secret, TrashChange};
+use quorate_kv::{
+    AuthChange, Command, DirectoryChange, LineageChange, Meta, ROOT, Secret, TrashChange, levels,
+    revision_after_loss,
+};
 use quorate_node::Cluster;
+use quorate_node::replica::ticks::wall_us;
+use quorate_node::workers::report_failure;
+use tokio::time::{sleep, timeout};
 use tonic::Status;
+
+/// The action in the event log of `quorate trash retention`.
+pub const RETENTION_EVENT: &str = "trash retention";
+
+/// How long a call waits for a new cluster to take its last steps to level 8.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(1);
+
+const IDENTITY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// From this number of members on, groups have as many replicas, so that two members may fail.
 const LARGE_CLUSTER: u32 = 5;
 
-/// Turns authentication and the trash on, once in the life of a cluster. No client is served before.
+/// Turns authentication and the trash on in a cluster that has its own authority. No client is served before.
 pub async fn initialize(cluster: &Cluster) -> Result<(), Status> {
     if cluster.directory().administration().is_initialized {
         return Ok(());
@@ -29,13 +46,64 @@ pub async fn initialize(cluster: &Cluster) -> Result<(), Status> {
     Ok(())
 }
 
-/// Raises the number of replicas when the cluster has grown, unless an operator has chosen one.
+/// Below level 8, the directory does not tell a trash that was turned off from one that was never on.
+fn was_trash_turned_off(meta: &Meta) -> bool {
+    let mut events = meta.events.iter().flat_map(|log| log.iter());
+    meta.directory.as_ref().is_some_and(|it| it.administration().is_initialized)
+        || events.any(|(_, event)| event.action == RETENTION_EVENT)
+}
+
+/// Gives the cluster its identity and turns the trash on, once in its life. Does nothing below level 8.
+async fn identify(cluster: &Cluster) -> Result<(), Status> {
+    if cluster.node.level.get() < levels::LINEAGE || cluster.directory().lineage().cluster != 0 {
+        return Ok(());
+    }
+    let is_off = cluster.read_meta(was_trash_turned_off) == Some(true);
+    let trash_retention_ms = if is_off { 0 } else { DEFAULT_RETENTION_MS };
+    let change = LineageChange::Identify { cluster: quorate_node::entropy().max(1), trash_retention_ms };
+    propose(cluster, Command::Keyspace(DirectoryChange::Lineage(change))).await
+}
+
+/// Returns once the cluster has its identity, or stays below level 8.
+pub async fn await_identity(cluster: &Cluster) -> Result<(), Status> {
+    _ = timeout(LEVEL_TIMEOUT, cluster.wait_for_level(&Command::Level(levels::LINEAGE))).await;
+    identify(cluster).await
+}
+
+/// Runs until the cluster has its identity, which the leader proposes.
+pub async fn establish_identity(cluster: Arc<Cluster>) {
+    while cluster.directory().lineage().cluster == 0 {
+        if cluster.first.leadership.is_leader()
+            && let Err(status) = identify(&cluster).await
+        {
+            report_failure(format_args!("the cluster has no identity yet: {}", status.message()));
+        }
+        sleep(IDENTITY_INTERVAL).await;
+    }
+}
+
+/// Raises the revision of a cluster that was founded from a snapshot. No client is served before.
+pub async fn skip_restored_revisions(cluster: &Cluster) -> Result<(), Status> {
+    let restored = cluster.directory().lineage().restored_revision;
+    if cluster.read_meta(|meta| meta.revision > restored) == Some(true) {
+        return Ok(());
+    }
+    let to = revision_after_loss(restored, wall_us());
+    propose(cluster, Command::SkipRevisions { below: restored.saturating_add(1), to }).await
+}
+
+/// Raises the number of replicas when the cluster has grown, unless that overrides an operator's choice.
 pub async fn follow_members(cluster: &Cluster) -> Result<(), Status> {
-    let directory = cluster.directory();
+    let raise = Command::Keyspace(DirectoryChange::AutomaticReplicas(LARGE_CLUSTER));
     let is_large = cluster.members().full_members().count() >= LARGE_CLUSTER as usize;
-    if is_large && directory.administration().is_initialized && directory.chosen_replicas().is_none() {
-        propose(cluster, Command::Keyspace(DirectoryChange::DefaultReplicas(LARGE_CLUSTER))).await?;
-        cluster.node.events.note("replicas", &LARGE_CLUSTER.to_string());
+    if is_large
+        && cluster.node.level.get() >= raise.level()
+        && cluster.directory().can_raise_replicas(LARGE_CLUSTER)
+    {
+        propose(cluster, raise).await?;
+        if cluster.directory().has_automatic_replicas() {
+            cluster.node.events.note("replicas", &LARGE_CLUSTER.to_string());
+        }
     }
     Ok(())
 }

@@ -2,7 +2,8 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `enrollment`, [`token`], `certificates`, `defaults` | clusters of `quorate init` and `quorate join` |
+//! | `enrollment`, [`token`], `certificates` | clusters of `quorate init` and `quorate join` |
+//! | `defaults` | what every cluster sets by itself |
 //! | `applications` | `quorate app` |
 //! | `trash` | `quorate trash` |
 //! | `balancing` | `quorate balance` |

@@ -132,8 +132,10 @@ const TRASH: &[Route] = &[
     ),
     Route::new("TrashPurge", "trash/purge")
         .event("trash empty", detail!(|it: pb::TrashPurgeRequest| format!("{}/{}", it.kind, it.name))),
-    Route::new("TrashSet", "trash/set")
-        .event("trash retention", detail!(|it: pb::TrashSetRequest| format!("{}s", it.retention_ms / 1000))),
+    Route::new("TrashSet", "trash/set").event(
+        crate::defaults::RETENTION_EVENT,
+        detail!(|it: pb::TrashSetRequest| format!("{}s", it.retention_ms / 1000)),
+    ),
 ];
 
 const APPLICATIONS: &[Route] = &[

@@ -108,6 +108,8 @@ impl Service for Operations {
             ("events", Box::pin(events::replicate(Arc::clone(&self.cluster)))),
         );
         node.spawn_when_ready(&node.runtime, ("observation", Box::pin(Arc::clone(&self).observe())));
+        let identity = defaults::establish_identity(Arc::clone(&self.cluster));
+        node.spawn_when_ready(&node.runtime, ("identity", Box::pin(identity)));
         let selection = voters::select(Arc::clone(&self.cluster));
         node.spawn_when_ready(&node.runtime, ("voters", Box::pin(selection)));
         for (name, duty) in DUTIES {
@@ -122,6 +124,10 @@ impl Service for Operations {
 
     fn check_before_serving(&self) -> Task<'_, Result<(), String>> {
         Box::pin(async {
+            while let Err(status) = defaults::skip_restored_revisions(&self.cluster).await {
+                report_failure(format_args!("the restored revision is not raised yet: {}", status.message()));
+                sleep(OBSERVATION_INTERVAL).await;
+            }
             while self.issuer.is_some()
                 && let Err(status) = defaults::initialize(&self.cluster).await
             {

@@ -19,6 +19,7 @@ use quorate_node::Cluster;
 use tonic::{Request, Response, Status, async_trait};
 
 use crate::applications::{occupants, run, unfinished, upkeep};
+use crate::defaults;
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -186,6 +187,7 @@ async fn restore(
             Entry::Resource((resources, item)) => {
                 let deletion = trash::deletion(&cluster).await?;
                 let replaced = request.replace.then_some(deletion);
+                resources.prepare_restore(&cluster, &item).await?;
                 return resources.restore(&cluster, &item, port, replaced).await;
             }
             Entry::Application(..) if request.replace || port != 0 => {
@@ -215,6 +217,9 @@ async fn restore(
             "the application would own {:.500}: add --adopt if that is meant",
             others.join(", ")
         )));
+    }
+    for (resources, item) in &parts {
+        resources.prepare_restore(&cluster, item).await?;
     }
     restore_displaced(&cluster, id).await?;
     upkeep::edit(&cluster, id, Edit::Restore).await?;
@@ -279,6 +284,8 @@ impl pb::trash_server::Trash for Trash {
 
     async fn trash_set(&self, request: Request<pb::TrashSetRequest>) -> RpcResult<pb::TrashSetResponse> {
         let (caller, request) = self.0.admit(request)?;
+        // The default must not come after the operator's choice.
+        defaults::await_identity(caller.cluster()).await?;
         let change = DirectoryChange::Trash(TrashChange::Retention(request.retention_ms));
         propose(caller.cluster(), Command::Keyspace(change)).await?;
         Ok(Response::new(pb::TrashSetResponse {}))

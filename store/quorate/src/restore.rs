@@ -24,6 +24,7 @@ pub(crate) fn run(restore: &Restore) -> Result<(), String> {
     words.extend(restore.wal_dir.iter().map(|directory| format!("--wal-dir={directory}")));
     write_directory(restore, &words).map_err(|error| error.to_string())?;
     eprintln!("restored {} into {data_dir}: start the member with the same flags", restore.file.display());
+    eprintln!("{}", quorate_ctl::RIGHTS_OF_SNAPSHOT);
     Ok(())
 }
 
@@ -33,8 +34,12 @@ fn write_directory(restore: &Restore, words: &[String]) -> Result<(), Box<dyn st
         return Err(FlagError::Syntax(words.join(" ")).into());
     };
     let revisions = Revisions { bump: restore.bump_revision, mark_compacted: restore.mark_compacted };
-    let snapshot =
-        Snapshot { path: restore.file.clone(), skip_hash_check: restore.skip_hash_check, revisions };
+    let snapshot = Snapshot {
+        path: restore.file.clone(),
+        skip_hash_check: restore.skip_hash_check,
+        revisions,
+        keeps_history: restore.keep_history,
+    };
     quorate_server::restore(&values.resolve()?.config, &snapshot)?;
     Ok(())
 }

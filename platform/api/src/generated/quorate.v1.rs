@@ -199,6 +199,9 @@ pub struct ApplicationRestoreResponse {
     /// True if the cluster had an application of that name.
     #[prost(bool, tag = "1")]
     pub existed: bool,
+    /// True if the credentials, grants and quotas are those of an application in the trash, and not the saved ones.
+    #[prost(bool, tag = "10")]
+    pub from_trash: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheSettings {
@@ -511,6 +514,9 @@ pub struct KeyspaceCreateRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub settings: ::core::option::Option<KeyspaceSettings>,
+    /// Begin at revision 1, as a load requires, even if a deleted keyspace had the name.
+    #[prost(bool, tag = "10")]
+    pub for_load: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceCreateResponse {
@@ -562,6 +568,10 @@ pub struct KeyspaceLoadRequest {
     /// The next part of the snapshot, as `Maintenance.Snapshot` sends it, with the SHA-256 at the end.
     #[prost(bytes = "bytes", tag = "1")]
     pub blob: ::prost::bytes::Bytes,
+    /// In the first message: continue at the snapshot's revision. Otherwise the revision rises above any that a client of the
+    /// snapshot's source may have seen, and all earlier ones are compacted.
+    #[prost(bool, tag = "10")]
+    pub keep_history: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceLoadResponse {
@@ -1010,19 +1020,51 @@ pub struct BackupPlanResponse {
     /// The default keyspace comes first.
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<SavedGroup>,
+    #[prost(message, repeated, tag = "10")]
+    pub pins: ::prost::alloc::vec::Vec<SavedPin>,
+}
+/// The members to which a keyspace is pinned.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedPin {
+    #[prost(string, tag = "1")]
+    pub keyspace: ::prost::alloc::string::String,
+    /// Their names.
+    #[prost(string, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedSettings {
-    /// 0 if the cluster has not set a number.
+    /// 0 if no operator has set a number.
     #[prost(uint32, tag = "1")]
     pub replicas: u32,
+    /// The cluster's random identity; 0 below level 8. It is not restored: it tells the runs of clusters apart.
+    #[prost(uint64, tag = "10")]
+    pub cluster: u64,
+    /// The data and parity fragments of the erasure code; 0 without one.
+    #[prost(uint32, tag = "11")]
+    pub erasure_data: u32,
+    #[prost(uint32, tag = "12")]
+    pub erasure_parity: u32,
+    /// 0 for the default, here and in the next field.
+    #[prost(uint64, tag = "13")]
+    pub erasure_rate_bytes: u64,
+    #[prost(uint64, tag = "14")]
+    pub balancing_rate_bytes: u64,
+    #[prost(bool, tag = "15")]
+    pub balancing_off: bool,
+    /// `quorate voters 5`.
+    #[prost(bool, tag = "16")]
+    pub five_voters: bool,
+    /// `quorate voters all`.
+    #[prost(bool, tag = "17")]
+    pub all_voters: bool,
     /// See `KeyspaceAccessSet`. A restore can close the keyspaces, but never opens them.
     #[prost(bool, tag = "2")]
     pub closed_keyspaces: bool,
     /// Whether the default keyspace requires a user. That is restored with the keyspace.
     #[prost(bool, tag = "3")]
     pub authentication: bool,
-    /// The random id of the cluster's object store; 0 if it has none. It is not restored: it tells the runs of clusters apart.
+    /// The random id of the cluster's object store; 0 if it has none. It stands in for `cluster` below level 8.
     #[prost(uint64, tag = "4")]
     pub store_id: u64,
     /// 0 if the trash is off. What is in the trash is not saved.
@@ -1088,8 +1130,12 @@ pub struct SettingsRestoreRequest {
     #[prost(message, optional, tag = "1")]
     pub settings: ::core::option::Option<SavedSettings>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SettingsRestoreResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SettingsRestoreResponse {
+    /// A sentence for each setting that does not fit this cluster.
+    #[prost(string, repeated, tag = "10")]
+    pub left_out: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceSaveRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1103,9 +1149,12 @@ pub struct KeyspaceRestoreRequest {
     /// The next part of the snapshot.
     #[prost(bytes = "bytes", tag = "1")]
     pub blob: ::prost::bytes::Bytes,
-    /// In the first message: raises the revision by this much, and marks all earlier ones as compacted.
+    /// In the first message: the revision rises by at least this much.
     #[prost(uint64, tag = "2")]
     pub bump_revision: u64,
+    /// In the first message: see `KeyspaceLoadRequest`.
+    #[prost(bool, tag = "10")]
+    pub keep_history: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketHoldRequest {
@@ -1515,6 +1564,8 @@ pub struct BackupManifest {
     /// See `TopicsPlanResponse`.
     #[prost(message, repeated, tag = "7")]
     pub broker_settings: ::prost::alloc::vec::Vec<SavedTopicSetting>,
+    #[prost(message, repeated, tag = "10")]
+    pub pins: ::prost::alloc::vec::Vec<SavedPin>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupEntry {

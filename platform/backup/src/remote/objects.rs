@@ -83,9 +83,22 @@ fn parse_page(xml: &[u8], prefix: &str) -> io::Result<(Vec<Entry>, Option<String
 }
 
 impl Bucket {
-    pub fn size(&self, key: &str) -> io::Result<u64> {
+    /// Returns an object's size, or `None` if the store or a gateway before it answers 404.
+    pub fn probe(&self, key: &str) -> io::Result<Option<u64>> {
         let response = self.send(&Request { method: Method::HEAD, key, ..Default::default() })?;
-        header(&response, "content-length")?.parse().map_err(|_| lacks("size"))
+        if response.status() == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        header(&response, "content-length")?.parse().map(Some).map_err(|_| lacks("size"))
+    }
+
+    /// Returns an object's size. Gives `NotFound` only if the store has said `NoSuchKey`.
+    pub fn size(&self, key: &str) -> io::Result<u64> {
+        if let Some(size) = self.probe(key)? {
+            return Ok(size);
+        }
+        self.send(&Request { key, range: Some("bytes=0-0".into()), ..Default::default() })?;
+        self.probe(key)?.ok_or_else(|| store_error("the store has the object, but answers 404 for its size"))
     }
 
     pub fn put(&self, key: &str, body: Bytes) -> io::Result<()> {

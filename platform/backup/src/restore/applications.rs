@@ -22,22 +22,21 @@ pub fn is_owned(manifest: &pb::BackupManifest, group: Group<'_>) -> bool {
     manifest.applications.iter().any(|saved| owns(saved, group))
 }
 
-/// Returns true if the cluster has an application of that name already.
 fn call(
     session: &Session,
     saved: &pb::SavedApplication,
     entries: &Entries<'_>,
     dry_run: bool,
-) -> Result<bool> {
+) -> Result<pb::ApplicationRestoreResponse> {
     let owned = entries.iter().filter(|(group, _)| owns(saved, *group));
     let parts = owned.map(|(group, _)| format!("{}/{}", group.noun(), group.name)).collect();
-    Ok(session.call(&pb::ApplicationRestoreRequest { saved: Some(saved.clone()), parts, dry_run })?.existed)
+    session.call(&pb::ApplicationRestoreRequest { saved: Some(saved.clone()), parts, dry_run })
 }
 
 /// Fails if an application exists or would be refused, before any of its data is restored.
 pub fn check(session: &Session, manifest: &pb::BackupManifest, entries: &Entries<'_>) -> Result<()> {
     for saved in &manifest.applications {
-        if call(session, saved, entries, true)? {
+        if call(session, saved, entries, true)?.existed {
             let name = application_name(saved);
             return Err(ClientError::Input(format!(
                 "the application {name} exists, so nothing is restored: leave it out of --only, name single \
@@ -66,10 +65,20 @@ pub fn restore(
             None => call(session, saved, entries, false),
         };
         match result {
-            Ok(existed) => {
+            Ok(pb::ApplicationRestoreResponse { existed, from_trash }) => {
                 if existed {
                     session
                         .warn(format_args!("{subject} exists, and keeps its credentials, grants and quotas"));
+                } else if from_trash {
+                    session.warn(format_args!(
+                        "{subject} has the credentials, grants and quotas with which it went to the trash"
+                    ));
+                } else {
+                    super::rights::warn(
+                        session,
+                        manifest,
+                        &format!("the credentials and grants of {subject}"),
+                    );
                 }
                 restored.push(subject);
             }

@@ -188,6 +188,7 @@ impl Auth {
             Command::Txn(txn) => self.access(principal)?.txn(txn),
             Command::LeaseGrant { .. } | Command::LeaseRevoke { .. } => self.check_writer(principal),
             Command::Compact { .. } => self.check_owner(principal),
+            Command::SkipRevisions { .. } => self.check_root(principal),
             Command::Member(_)
             | Command::Alarm(_)
             | Command::Downgrade(_)

@@ -16,6 +16,7 @@ use alloc::boxed::Box;
 
 use super::State;
 use crate::Error;
+use crate::outcome::Outcome;
 use crate::record::Revision;
 use crate::storage::{Meta, Storage};
 
@@ -50,6 +51,25 @@ impl<S: Storage> State<S> {
             self.compaction = Compaction::pending(&self.meta);
         }
         Ok(())
+    }
+
+    /// Raises the revision to `to`, and compacts all earlier ones. Outside of a command, only a replica that
+    /// all others will copy may do this.
+    pub fn skip_revisions(&mut self, to: i64) {
+        if to > self.meta.revision {
+            self.discard_load();
+            self.meta.revision = to;
+            self.meta.compact_revision = to;
+            self.compaction = self.compaction.take().or_else(|| Compaction::pending(&self.meta));
+            self.is_meta_changed = true;
+        }
+    }
+
+    pub(super) fn skip_revisions_if_below(&mut self, below: i64, to: i64) -> Outcome {
+        if self.meta.revision < below {
+            self.skip_revisions(to);
+        }
+        Outcome::Compact
     }
 
     /// Removes up to `budget` compacted records, visiting no more than `budget` keys. A paged index may

@@ -288,6 +288,8 @@ impl Fnv {
             self.number(*member as i64);
             self.number(*bytes as i64);
         }
+        self.unless_default(directory.lineage());
+        self.unless_default(&directory.has_automatic_replicas());
         self.unless_default(directory.sharding());
         directory.pins().iter().for_each(|id| self.number(i64::from(*id)));
         self.unless_default(directory.balancing());

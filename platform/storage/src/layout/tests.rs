@@ -276,8 +276,13 @@ fn applications_the_trash_and_events_are_stored() {
         AuthChange::Enable,
         AuthChange::Application(ApplicationChange::Create(shop)),
     ];
-    let commands =
-        directory.map(Command::Keyspace).into_iter().chain(auth.map(|it| Command::Auth(it.into())));
+    let identity = quorate_kv::LineageChange::Identify { cluster: 7, trash_retention_ms: 9 };
+    let of_level_8 = [DirectoryChange::Lineage(identity), DirectoryChange::AutomaticReplicas(5)];
+    let commands = of_level_8
+        .into_iter()
+        .chain(directory)
+        .map(Command::Keyspace)
+        .chain(auth.map(|it| Command::Auth(it.into())));
     let mut state = State::restore(MemoryStorage::default());
     for (command, index) in commands.chain([Command::Events(vec![ClusterEvent::default()])]).zip(1..) {
         state.apply_by(&Principal::Node, index, (1, 1), &command).outcome.expect("it is allowed");

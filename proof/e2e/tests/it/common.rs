@@ -33,8 +33,9 @@ fn link_binary() -> String {
     link.into_os_string().into_string().expect("UTF-8")
 }
 
+/// A large cluster would raise its replicas to five some seconds after its start, in the middle of a test.
 pub fn setup(members: usize) -> Setup {
-    Setup::new(program(), members).at_highest_level()
+    Setup { replicas: (members >= 5).then_some(3), ..Setup::new(program(), members).at_highest_level() }
 }
 
 /// Like [`setup`], but `QUORATE_TEST_PROGRAM` may name release 0.4, which stays at level 6.

@@ -11,7 +11,14 @@ use quorate_api::proto::v3electionpb::LeaderRequest;
 use quorate_harness::raw::{self, Raw};
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
-use crate::common::{run, start};
+use crate::common::run;
+
+/// Starts a cluster in which deletions are final.
+fn start(members: usize) -> Cluster {
+    let cluster = crate::common::start(members);
+    cluster.retry(&[0], &["trash", "retention", "off"], TIMEOUT);
+    cluster
+}
 
 /// Returns a transaction that puts a key into each of the keyspaces.
 pub fn puts(keyspaces: &[&str], key: &str, protocol: usize) -> TransactionCommitRequest {

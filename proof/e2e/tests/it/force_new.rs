@@ -1,6 +1,7 @@
 //! `--force-new-cluster`: one member continues with its data, without the others.
 
 use etcd_client::{GetOptions, PutOptions};
+use quorate_api::proto::mvccpb::KeyValue;
 use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
 
 use crate::common::{copy, setup, start};
@@ -9,6 +10,11 @@ quorate_harness::under_each_protocol!(
     async the_last_member_goes_on_alone_with_all_its_data,
     a_crash_between_the_state_and_the_log_is_harmless
 );
+
+/// Returns the keys that begin with `k`, with their revisions and leases.
+async fn keys(cluster: &Cluster, at: usize) -> Vec<KeyValue> {
+    cluster.raw(at).call(raw::range("k", "l")).await.expect("the keys").kvs
+}
 
 async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
     let setup = setup(3).protocol(protocol);
@@ -20,15 +26,15 @@ async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
         client.put(format!("k{n}"), n.to_string(), Some(options)).await.expect("put");
     }
     client.user_add("root", "secret", None).await.expect("a user");
-    let before = cluster.agree().await;
+    cluster.agree().await;
+    let before = keys(&cluster, 0).await;
     // Kill all at once, so that the newest data is only in the log.
     (0..3).for_each(|at| cluster.kill(at));
 
     cluster.launch_with(2, &["--force-new-cluster"]);
     cluster.await_ready(2);
     for _ in 0..2 {
-        let hash = raw::hash_kv(&cluster.endpoint(2), before.1).await.expect("a hash");
-        assert_eq!(hash.0, before.0, "the data differs: {}", cluster.post_mortem());
+        assert_eq!(keys(&cluster, 2).await, before, "the data differs: {}", cluster.post_mortem());
         let mut client = cluster.client(2).await;
         assert_eq!(client.member_list().await.expect("members").members().len(), 1);
         assert_eq!(client.user_list().await.expect("users").users(), ["root"]);
@@ -57,15 +63,15 @@ async fn a_crash_between_the_state_and_the_log_is_harmless(protocol: &str) {
     for n in 0..20 {
         client.put(format!("k{n}"), "v", None).await.expect("put");
     }
-    let before = cluster.agree().await;
+    cluster.agree().await;
+    let before = keys(&cluster, 0).await;
     (0..3).for_each(|at| cluster.kill(at));
     let (log, old) = (cluster.data_dir(1).join("wal"), cluster.home().join("old"));
     copy(&log, &old);
     for flags in [&["--force-new-cluster"][..], &["--force-new-cluster"], &[]] {
         cluster.launch_with(1, flags);
         cluster.await_ready(1);
-        let hash = raw::hash_kv(&cluster.endpoint(1), before.1).await.expect("a hash");
-        assert_eq!(hash.0, before.0, "{flags:?}: the data differs: {}", cluster.post_mortem());
+        assert_eq!(keys(&cluster, 1).await, before, "{flags:?}: the data differs: {}", cluster.post_mortem());
         cluster.client(1).await.put("more", "1", None).await.expect("it needs nobody for a write");
         cluster.stop(1);
         std::fs::remove_dir_all(&log).expect("removed");

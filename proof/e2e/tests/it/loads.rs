@@ -50,7 +50,7 @@ async fn a_snapshot_becomes_a_keyspace() {
         pb::WatchCreateRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     let mut watching = raw::Watching::open(&raw::at(&keyspace), everything).await.expect("a watch");
     assert!(watching.next().await.expect("an answer").created);
-    let loaded = load(&["keyspace", "load", "t", saved], &endpoint);
+    let loaded = load(&["keyspace", "load", "t", saved, "--keep-history"], &endpoint);
     assert_eq!(loaded, format!("Keyspace t loaded, at revision {revision}\n"));
     let mut client = Client::connect([&keyspace], None).await.expect("a client");
     // The members share one machine, so any of them may have bound the keyspace's port. That member hashes
@@ -72,14 +72,17 @@ async fn a_snapshot_becomes_a_keyspace() {
     assert!(again.contains("has never been written"), "{again}");
 
     // Load into the default keyspace, and check it on all members and after a restart.
-    load(&["keyspace", "load", "default", saved], &endpoint);
+    load(&["keyspace", "load", "default", saved, "--keep-history"], &endpoint);
     for at in 0..3 {
         cluster.stop(at);
         cluster.restart(at);
         cluster.client(at).await.get("leased", None).await.expect("it serves");
         assert_eq!(raw::hash_kv(&cluster.endpoint(at), 0).await, due, "member {at}");
     }
-    load(&["keyspace", "create", "u", "--snapshot", saved, "--replicas", "1"], &cluster.endpoint(0));
+    load(
+        &["keyspace", "create", "u", "--snapshot", saved, "--keep-history", "--replicas", "1"],
+        &cluster.endpoint(0),
+    );
     let shown = load(&["keyspace", "show", "u", "-w", "json"], &cluster.endpoint(2));
     assert!(shown.contains(&format!("\"revision\":{revision}")), "{shown}");
 }

@@ -60,6 +60,7 @@ mod recorded_answers;
 mod recovery;
 mod released;
 mod restarts;
+mod revisions;
 mod serve;
 mod shared_log;
 mod shared_threads;

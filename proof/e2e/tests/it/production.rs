@@ -18,6 +18,7 @@ mod obstacles;
 mod pacing;
 mod queues;
 mod quotas;
+mod restores;
 mod routes;
 mod snapshots;
 mod topics;

@@ -82,6 +82,7 @@ fn a_group_that_is_slow_to_open_does_not_delay_the_others() {
     cluster.restart(0);
     let serves = |name| cluster.retry(&[0], &["get", "k", "--keyspace", name], TIMEOUT).contains(name);
     assert!(serves("small") && serves("large"));
+    cluster.ok(0, &["trash", "retention", "off"]);
     cluster.ok(0, &["keyspace", "delete", "deleted", "--force", "--command-timeout=30s"]);
     create(&cluster, "new");
 

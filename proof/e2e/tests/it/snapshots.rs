@@ -48,11 +48,11 @@ async fn content(endpoint: &str) -> (Option<(u32, i64, i64)>, Vec<i64>) {
     (raw::hash_kv(endpoint, 0).await, leases)
 }
 
-/// Starts a cluster from a snapshot.
+/// Starts a cluster from a snapshot, at its revision.
 pub fn restored(members: usize, snapshot: &Path) -> Cluster {
     let mut cluster = Cluster::prepare(setup(members));
     for at in 0..members {
-        let (first, again) = (cluster.restore(at, snapshot), cluster.restore(at, snapshot));
+        let [first, again] = [(); 2].map(|()| cluster.restore(at, snapshot, &["--keep-history"]));
         assert!(first.status.success() && again.status.code() == Some(1), "{first:?} {again:?}");
         assert!(String::from_utf8_lossy(&again.stderr).contains("is not empty"), "{again:?}");
     }

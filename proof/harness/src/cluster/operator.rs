@@ -36,6 +36,13 @@ impl Cluster {
         }
     }
 
+    /// Sets [`Setup::replicas`](super::Setup::replicas), once.
+    pub(super) fn choose_replicas(&mut self) {
+        if let Some(replicas) = self.setup.replicas.take() {
+            self.retry(&[0], &["replicas", &replicas.to_string()], TIMEOUT);
+        }
+    }
+
     /// Waits until one of these members has acknowledged a write.
     pub fn await_write(&self, members: &[usize]) {
         self.retry(members, &["put", "needed", "x"], TIMEOUT);
@@ -69,11 +76,13 @@ impl Cluster {
     }
 
     /// Restores a snapshot into the data directory of a member that has not run yet.
-    pub fn restore(&self, at: usize, snapshot: &Path) -> Output {
+    pub fn restore(&self, at: usize, snapshot: &Path, more: &[&str]) -> Output {
         let founding =
             ["--name=", "--data-dir=", "--initial-cluster=", "--initial-advertise-peer-urls=", "--protocol="];
         let mut flags = self.words(at);
         flags.retain(|word| founding.iter().any(|flag| word.starts_with(flag)));
-        process::output(bare(&self.binaries[at]).args(["snapshot", "restore"]).arg(snapshot).args(flags))
+        process::output(
+            bare(&self.binaries[at]).args(["snapshot", "restore"]).arg(snapshot).args(flags).args(more),
+        )
     }
 }

@@ -43,7 +43,7 @@ enum Action {
     Defaults(Defaults),
     /// Declare the exchanges, queues, bindings and policies in a definitions file of RabbitMQ
     Import(Import),
-    /// Delete a virtual host and all its messages; permanently, unless the trash is on
+    /// Delete a virtual host and all its messages; the trash keeps it for a while
     Delete { name: String },
 }
 

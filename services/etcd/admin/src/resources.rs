@@ -56,9 +56,10 @@ impl Resources for Keyspaces {
                 quorate_admin::propose(cluster, Command::Keyspace(DirectoryChange::Set { name, settings }))
                     .await
             }
-            None => {
-                Caller::member(&default_keyspace(cluster)?).create_keyspace(name, settings).await.map(drop)
-            }
+            None => Caller::member(&default_keyspace(cluster)?)
+                .create_keyspace(name, settings, false)
+                .await
+                .map(drop),
         }
     }
 
@@ -93,6 +94,12 @@ impl Resources for Keyspaces {
         trash::restore_group(cluster, item, port, replaced).await?;
         default_keyspace(cluster)?.await_members().await;
         Ok(())
+    }
+
+    async fn prepare_restore(&self, cluster: &Arc<Cluster>, item: &Item) -> Result<(), Status> {
+        Caller::member(&default_keyspace(cluster)?)
+            .skip_revisions_of_successor(&item.name, item.group())
+            .await
     }
 
     async fn purge(&self, cluster: &Arc<Cluster>, item: &Item, is_forced: bool) -> Result<(), Status> {

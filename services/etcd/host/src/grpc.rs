@@ -31,6 +31,7 @@ mod operations;
 mod pacing;
 mod queue;
 mod reflection;
+mod revisions;
 mod snapshot;
 mod transactions;
 mod watch;

@@ -8,8 +8,10 @@ use core::marker::PhantomData;
 use bytes::Bytes;
 use quorate_commit::{InDoubt, Record, SiteId};
 use quorate_group::commits::decode_record;
-use quorate_group::{Context, GroupId, Kind};
-use quorate_kv::{AlarmKind, Auth, Command, Error, Event, Load, Outcome, Principal, Storage};
+use quorate_group::{Context, GroupId, Kind, Replicated};
+use quorate_kv::{
+    AlarmKind, Auth, Command, Error, Event, Load, Outcome, Principal, Storage, revision_after_loss,
+};
 use quorate_protocol::codec::Malformed;
 use quorate_protocol::{Levels, Violation};
 
@@ -53,6 +55,8 @@ pub enum Input {
     Txn(TxnMessage),
     /// Refuse all further transactions across keyspaces, because the keyspace is about to be deleted.
     Retire,
+    /// Raise the revision to this one, if this replica leads.
+    SkipRevisions(i64),
 }
 
 #[derive(Debug)]
@@ -62,7 +66,8 @@ pub enum Output {
     Executed(Executed, Option<Arc<Auth>>),
     /// The revision and the events that a transaction across keyspaces has produced in this keyspace.
     Events(i64, Vec<Event>),
-    /// The store was loaded from a snapshot, and is now at this revision. A load produces no events.
+    /// The store was loaded from a snapshot or has skipped revisions, and is now at this revision. Neither
+    /// produces events.
     Loaded(i64),
     /// This replica has become the leader, and is now responsible for expiring the existing leases.
     LeasesTakenOver,
@@ -116,6 +121,9 @@ impl<S: Storage> Executor<S> {
             (Command::Load(load), Ok(_)) if matches!(**load, Load::Finish(_)) => {
                 state.leases().for_each(|(id, ttl)| self.lessor.granted(id, ttl, now_ms));
                 context.outputs.push(Output::Loaded(state.revision()));
+            }
+            (&Command::SkipRevisions { to, .. }, Ok(_)) if state.revision() == to => {
+                context.outputs.push(Output::Loaded(to))
             }
             _ => {}
         }
@@ -188,10 +196,21 @@ impl<S: Storage> Kind for Executor<S> {
         }
     }
 
+    fn on_rebuild(&mut self, state: &mut Keyspace<S>, context: &mut Context<Output>) {
+        let revision = revision_after_loss(state.revision(), context.now.wall_us);
+        state.store_mut().skip_revisions(revision);
+        context.outputs.push(Output::Loaded(revision));
+    }
+
     fn step(&mut self, state: &Keyspace<S>, input: Input, context: &mut Context<Output>) {
         match input {
             Input::ExpireLeases(max) => self.expire_leases(state, max, context),
             Input::Txn(message) => self.transactions.receive(&state.site, message, context),
+            Input::SkipRevisions(to) if context.is_leader && state.revision() < to => {
+                let skip = Command::SkipRevisions { below: to, to };
+                context.proposals.extend(encode_request_by(Levels::OWN.min, &Principal::Node, 0, 0, &skip));
+            }
+            Input::SkipRevisions(_) => {}
             Input::Retire => self.transactions.retire(&state.site, context),
         }
     }

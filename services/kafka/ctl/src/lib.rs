@@ -62,7 +62,7 @@ enum Action {
         reset: Vec<String>,
     },
     Trim(Trim),
-    /// Delete a topic with all its records; permanently, unless the trash is on
+    /// Delete a topic with all its records; the trash keeps it for a while
     Delete {
         name: String,
     },

@@ -42,6 +42,10 @@ impl Kind for CacheBackup {
         if let Some(Saved::Cache(settings)) = group.kind { settings.port } else { 0 }
     }
 
+    fn credentials(&self, _: &str) -> Option<&'static str> {
+        Some("the passwords and users of caches")
+    }
+
     fn file_name(&self, group: &pb::SavedGroup) -> String {
         format!("cache-{}.journal", group.name)
     }

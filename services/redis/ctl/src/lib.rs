@@ -80,7 +80,7 @@ enum Action {
         #[arg(long)]
         for_redis: bool,
     },
-    /// Delete a cache and all its data; permanently, unless the trash is on
+    /// Delete a cache and all its data; the trash keeps it for a while
     Delete { name: String },
 }
 

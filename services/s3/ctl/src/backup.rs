@@ -18,6 +18,10 @@ impl Kind for BucketBackup {
         matches!(group.kind, Some(Saved::Bucket(_)))
     }
 
+    fn credentials(&self, name: &str) -> Option<&'static str> {
+        Some(if self.is_internal(name) { "the access keys" } else { "the policies of buckets" })
+    }
+
     fn file_name(&self, group: &pb::SavedGroup) -> String {
         format!("bucket-{}.records", group.name)
     }

@@ -36,12 +36,21 @@ enum Action {
         /// Fill the new keyspace from this etcd or Quorate snapshot
         #[arg(long, value_name = "FILE")]
         snapshot: Option<PathBuf>,
+        /// Continue at the snapshot's revision, with its history, instead of skipping ahead
+        #[arg(long, requires = "snapshot")]
+        keep_history: bool,
+        /// Begin at revision 1, as `keyspace load` and `follow` need, even under a deleted keyspace's name
+        #[arg(long)]
+        for_load: bool,
     },
     /// Load an etcd or Quorate snapshot into a keyspace that has never been written to (`default` is allowed)
     Load {
         name: String,
         /// Snapshot file written by `snapshot save`
         file: PathBuf,
+        /// Continue at the snapshot's revision, with its history, instead of skipping ahead
+        #[arg(long)]
+        keep_history: bool,
     },
     /// List all keyspaces except `default`
     List,
@@ -67,7 +76,7 @@ enum Action {
     },
     /// Let the balancer move a keyspace again after `keyspace move`
     Unpin { name: String },
-    /// Delete a keyspace and all its data; permanently, unless the trash is on
+    /// Delete a keyspace and all its data; the trash keeps it for a while
     Delete {
         name: String,
         #[command(flatten)]
@@ -106,26 +115,37 @@ impl Settings {
     }
 }
 
+async fn create(
+    context: &Context,
+    mut request: pb::KeyspaceCreateRequest,
+    snapshot: Option<PathBuf>,
+    keep_history: bool,
+) -> Result<(), ClientError> {
+    let file = snapshot.as_deref().map(load::open).transpose()?;
+    request.for_load |= file.is_some();
+    let name = &request.name;
+    let mut created = context.client.write(&request).await?.keyspace;
+    if let Some(file) = file {
+        let loaded = load::file(&context.client.with_keyspace(name)?, file, keep_history).await;
+        let why = || format!("the keyspace {name} is there, and empty: see `quorate keyspace load`");
+        loaded.map_err(|error| ClientError::Explained(Box::new(error), why()))?;
+        created = Some(find(context, name).await?);
+    }
+    warn_if_open(context, created.as_ref()).await;
+    done(context, "created", created)
+}
+
 impl Keyspaces {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = &context.client;
         match self.action {
-            Action::Create { name, settings, snapshot } => {
-                let file = snapshot.as_deref().map(load::open).transpose()?;
-                let request = pb::KeyspaceCreateRequest { name: name.clone(), settings: settings.over(None) };
-                let mut created = client.write(&request).await?.keyspace;
-                if let Some(file) = file {
-                    let loaded = load::file(&client.with_keyspace(&name)?, file).await;
-                    let why =
-                        || format!("the keyspace {name} is there, and empty: see `quorate keyspace load`");
-                    loaded.map_err(|error| ClientError::Explained(Box::new(error), why()))?;
-                    created = Some(find(context, &name).await?);
-                }
-                warn_if_open(context, created.as_ref()).await;
-                done(context, "created", created)
+            Action::Create { name, settings, snapshot, keep_history, for_load } => {
+                let request = pb::KeyspaceCreateRequest { name, settings: settings.over(None), for_load };
+                create(context, request, snapshot, keep_history).await
             }
-            Action::Load { name, file } => {
-                let revision = load::file(&client.with_keyspace(&name)?, load::open(&file)?).await?;
+            Action::Load { name, file, keep_history } => {
+                let revision =
+                    load::file(&client.with_keyspace(&name)?, load::open(&file)?, keep_history).await?;
                 let text = format!("Keyspace {name} loaded, at revision {revision}\n");
                 context.output.show(&json!({ "name": name, "revision": revision }), text)
             }

@@ -41,23 +41,28 @@ pub(super) fn open(path: &Path) -> Result<Snapshot, ClientError> {
 }
 
 /// Loads a file into the client's keyspace. Returns the keyspace's resulting revision.
-pub(super) async fn file(client: &Client, snapshot: Snapshot) -> Result<i64, ClientError> {
+pub(super) async fn file(
+    client: &Client,
+    snapshot: Snapshot,
+    keep_history: bool,
+) -> Result<i64, ClientError> {
     let Snapshot { mut file, path } = snapshot;
-    let mut load = Load::begin(client).await?;
+    let mut load = Load::begin(client, keep_history).await?;
     let mut buffer = vec![0; BLOB_BYTES];
     loop {
         let read = file.read(&mut buffer);
         let read = read.map_err(|error| ClientError::Io { what: path.display().to_string(), error })?;
         if read == 0 || !load.send(Bytes::copy_from_slice(&buffer[..read])).await {
-            return load.finish().await;
+            return load.finish().await.inspect(|_| eprintln!("quorate: {}", crate::RIGHTS_OF_SNAPSHOT));
         }
     }
 }
 
 impl Load {
-    pub(super) async fn begin(client: &Client) -> Result<Load, ClientError> {
+    pub(super) async fn begin(client: &Client, keep_history: bool) -> Result<Load, ClientError> {
         let connection = client.connect().await?;
-        let responses = connection.converse(&pb::KeyspaceLoadRequest::default()).await;
+        let responses =
+            connection.converse(&pb::KeyspaceLoadRequest { blob: Bytes::new(), keep_history }).await;
         let responses = responses.map_err(|status| connection.refused(&status))?;
         Ok(Load { connection, responses, sent: 0, reported: Instant::now(), is_refused: false })
     }
@@ -65,7 +70,7 @@ impl Load {
     /// Sends the next part. Returns false if the server accepts no more; [`Load::finish`] says why.
     pub(super) async fn send(&mut self, blob: Bytes) -> bool {
         self.sent += blob.len() as u64;
-        self.is_refused = !self.responses.send(&pb::KeyspaceLoadRequest { blob }).await;
+        self.is_refused = !self.responses.send(&pb::KeyspaceLoadRequest { blob, keep_history: false }).await;
         let sent = self.sent as i64;
         self.report(|| format!("{} sent", size(sent)));
         !self.is_refused

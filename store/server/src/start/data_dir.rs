@@ -140,6 +140,8 @@ pub struct Snapshot {
     /// Skip the hash check, for a file copied from a data directory of etcd, which has no hash.
     pub skip_hash_check: bool,
     pub revisions: Revisions,
+    /// Do not skip, at the first start, the revisions that clients of the snapshot's source may have seen.
+    pub keeps_history: bool,
 }
 
 /// Creates the data directory of an initial member from a snapshot.
@@ -157,8 +159,8 @@ pub fn restore(
     Ok(())
 }
 
-/// Creates the state of a group that is new to this member. `founding` is the group's initial membership if
-/// this member is part of that membership, and `None` otherwise. With `None`, the state starts empty, and the
+/// Creates the state of a group that is new to this member. `founding` is the group's initial metadata if
+/// this member is one of its founders, and `None` otherwise. With `None`, the state starts empty, and the
 /// group's leader sends the data later.
 ///
 /// # Errors
@@ -167,14 +169,14 @@ pub fn create_state(
     config: &Config,
     id: GroupId,
     kind: GroupKind,
-    founding: Option<&Membership>,
+    founding: Option<Meta>,
 ) -> Result<OpenedGroup, StartError> {
     let data_dir = DataDir { config, protocol: "", kinds: [(id, kind)].into() };
     let files = data_dir.files(id);
     remove_state(&files)?;
     let mut store = Store::open(&files.directory, &files.options)?;
-    if let Some(membership) = founding {
-        store.set_meta(&Meta::founding([], membership.to_bytes()));
+    if let Some(meta) = founding {
+        store.set_meta(&meta);
         store.checkpoint(true)?;
     }
     let state = State::restore(store);
@@ -237,8 +239,9 @@ impl DataDir<'_> {
         self.set_founder(is_large && self.config.max_level >= levels::OBSERVERS)?;
         let mut store = Store::open(&files.directory, &files.options)?;
         let restored = match snapshot {
-            Some(Snapshot { path, skip_hash_check, revisions }) => {
-                quorate_snapshot::read(path, *skip_hash_check, *revisions, &mut store)?
+            Some(Snapshot { path, skip_hash_check, revisions, keeps_history }) => {
+                let meta = quorate_snapshot::read(path, *skip_hash_check, *revisions, &mut store)?;
+                if *keeps_history { meta } else { meta.marked_as_restored() }
             }
             None => Meta::default(),
         };

@@ -4,7 +4,7 @@
 //! the member decides alone, as if it were the only voter. It applies the log entries that it has not applied
 //! yet, up to the first hole in the log. Then it removes the lost members from its members table, and resets
 //! the log to an index above any that the log has ever held. A write that was in progress may be kept,
-//! although it was never acknowledged.
+//! although it was never acknowledged. Keyspaces skip the revisions that the lost members may have used.
 //!
 //! | other [survivors](super::survivors) | what is rewritten |
 //! |---|---|
@@ -22,10 +22,11 @@ use quorate_config::Config;
 use quorate_group::{FIRST_GROUP, applied_id, position};
 use quorate_kv::{
     DEFAULT_KEYSPACE, GroupKind, Member, Members, Meta, Rebuild, Recovery, State, Storage, VoterPolicy,
-    Voting,
+    Voting, revision_after_loss,
 };
 use quorate_node::groups::GroupId;
 use quorate_node::replica::replay::Replay;
+use quorate_node::replica::ticks::wall_us;
 use quorate_protocol::{Index, LogId, Membership, NodeId, WriteOp};
 use quorate_storage::Store;
 
@@ -82,6 +83,7 @@ pub fn force(config: &Config, services: &Services, opened: Opened) -> Result<(),
     for (group, _) in directory.iter().filter(|(_, entry)| entry.replicas.is_empty()) {
         tracing::warn!(group, "no member that is left has a replica of it, so it is lost");
     }
+    tracing::warn!("a right that was withdrawn after this member's last entry is back: check users and keys");
     let next = if is_alone { "this member is the only one now" } else { "now run `quorate recover`" };
     tracing::warn!("{next}; start this member without --force-new-cluster from now on");
     Ok(wal.seal()?)
@@ -98,6 +100,9 @@ fn rewrite(
     change: impl Fn(&mut State<Store>) -> Result<Meta, StartError>,
 ) -> Result<Meta, StartError> {
     let save = |state: &mut State<Store>| {
+        if kind == GroupKind::Keyspace {
+            state.skip_revisions(revision_after_loss(state.revision(), wall_us()));
+        }
         let meta = Meta { membership: Membership::new([NodeId(own)], []).to_bytes(), ..change(state)? };
         state.storage_mut().set_meta(&meta);
         state.storage_mut().checkpoint(true)?;

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_group::cluster::{self as placement, Action, Balancer, Origin, Replicas, Stored};
-use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, GroupKind};
+use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, Meta};
 use quorate_protocol::{Index, NodeId, Recovered};
 
 use quorate_storage::StorageError;
@@ -311,7 +311,9 @@ impl ReplicaManager {
         let opened = match (found, origin) {
             (Some(opened), _) => opened,
             (None, Origin::Founding(members)) => {
-                data_dir::create_state(&node.config, id, GroupKind::of(name), Some(&members))?
+                let revision = self.directory.lineage().first_revision(id);
+                let meta = Meta::founding([], members.to_bytes()).beginning_at(revision);
+                data_dir::create_state(&node.config, id, GroupKind::of(name), Some(meta))?
             }
             (None, _) => data_dir::create_state(&node.config, id, GroupKind::of(name), None)?,
         };

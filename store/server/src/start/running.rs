@@ -15,6 +15,7 @@ use tokio::runtime::Runtime;
 
 use super::groups::{RunningGroup, RunningGroups};
 use quorate_config::Url;
+use quorate_etcd_host::grpc::admission::Caller;
 use quorate_etcd_host::keyspace::KeyspaceReplica;
 use quorate_node::Cluster;
 use quorate_node::groups::FIRST_GROUP;
@@ -107,6 +108,7 @@ impl Node {
             directory.replicas_for(&settings),
             &|member| self.cluster.fitness_of(member),
         );
+        self.node.runtime.block_on(Caller::member(&self.first()).set_first_revision(&name, false))?;
         let change = DirectoryChange::Create { name, settings, write_quorum, replicas };
         match self.node.runtime.block_on(self.first().propose_as_node(&Command::Keyspace(change)))?.outcome {
             Ok(_) | Err(quorate_kv::Error::KeyspaceExists) => Ok(()),

@@ -117,6 +117,7 @@ impl Model {
                 };
                 Ok(Outcome::Alarm { was_active })
             }
+            Command::SkipRevisions { .. } => unreachable!("no random command skips revisions"),
             Command::Downgrade(_) => Ok(Outcome::Downgrade),
             Command::Level(_) => Ok(Outcome::Level),
             Command::Events(_) => Ok(Outcome::Events),

@@ -1,5 +1,6 @@
 //! `quorate backup` and `quorate restore`.
 
+mod clusters;
 mod folder;
 mod options;
 mod settings;
@@ -8,8 +9,7 @@ mod whole;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use quorate_api::proto::quorate::BackupPlanRequest;
-use quorate_harness::{Cluster, Process, TIMEOUT, run_async, wait_until};
+use quorate_harness::{Cluster, Process, TIMEOUT};
 use serde_json::Value;
 
 use super::store::Store;
@@ -34,15 +34,6 @@ fn single() -> Store {
 /// Starts a cluster that nothing has been written to.
 fn blank(members: usize) -> Store {
     Store { cluster: Cluster::start(Store::setup(members, "raft")) }
-}
-
-/// Waits until the object store has its id, which it gets a moment after its first bucket or access key. A
-/// prune takes earlier runs for those of another cluster, and keeps the last of them.
-fn await_store_id(cluster: &Cluster) {
-    run_async(async {
-        let plan = async || cluster.raw(0).call(BackupPlanRequest {}).await.expect("a plan");
-        wait_until!(plan().await.settings.is_some_and(|it| it.store_id != 0), TIMEOUT, "the store has no id");
-    });
 }
 
 /// Makes a backup in a folder under the cluster's home directory. Returns the folder, and the command's JSON

@@ -166,7 +166,11 @@ mod long {
     /// with these records. Then upgrades them.
     fn upgraded(old: &Path, objects: &Objects, records: &[String]) -> Store {
         let master_key = write_keys(&old.with_file_name("master.key"), &[1]);
-        let setup = Setup { level: Some(6), ..Setup::new(old, 7).with_s3().with_kafka().flag(&master_key) };
+        let setup = Setup {
+            level: Some(6),
+            replicas: Some(3),
+            ..Setup::new(old, 7).with_s3().with_kafka().flag(&master_key)
+        };
         let mut store = Store::of(Cluster::start(setup));
         store.fill(BUCKET, objects);
         let lock = Request::new("PUT", "/locked").header("x-amz-bucket-object-lock-enabled", "true");

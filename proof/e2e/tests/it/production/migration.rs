@@ -77,7 +77,7 @@ mod long {
         shop.assert_has(&KINDS[..clients.len()], &["before", "new", "old"]);
         shop.assert_has(&KINDS[clients.len()..], &["new"]);
         assert_fails(shop.create_topic("foreign", 1), &Kind::Topic.denial());
-        assert_eq!(as_root(&cluster, "trash retention"), "off\n");
+        assert_eq!(as_root(&cluster, "trash retention"), "24h\n");
         let status = cluster.run(&[0], &["status", "--user=root:secret"]);
         assert!(format!("{status:?}").contains("clerk"), "the role reaches keys and topics: {status:?}");
     }

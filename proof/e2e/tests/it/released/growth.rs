@@ -67,7 +67,7 @@ mod long {
         let Some(release) = folder("-0.4") else { return };
         let directory = tempfile::tempdir().expect("a directory");
         let old = &*program_of(&release, directory.path());
-        let setup = Setup { level: Some(OLD_LEVEL), ..Setup::new(old, MEMBERS) };
+        let setup = Setup { level: Some(OLD_LEVEL), replicas: Some(3), ..Setup::new(old, MEMBERS) };
         let mut cluster = Cluster::found(with_all_services(setup, &generate_master_key(old)), 3);
         provision(&cluster);
         let members = Vec::from_iter((0..MEMBERS).map(|at| Member::of(&cluster, at)));

@@ -4,6 +4,7 @@
 //! keyspace. But permissions are checked in the default keyspace, which every member has. So the cluster's
 //! user `root` can save and restore every keyspace, while a keyspace's own `root` has no rights here.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use tonic::{Status, Streaming};
 
 use super::admission::Caller;
 pub use super::load::LoadStream;
-use super::load::{self, IfWritten};
+use super::load::{self, IfWritten, Revisions};
 use super::needs::Need;
 use super::snapshot;
 use crate::keyspace::KeyspaceReplica;
@@ -55,17 +56,7 @@ pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Resul
 ///
 /// # Errors
 /// Fails if the caller is not the cluster's `root`.
-pub fn restore(
-    caller: &Caller<'_>,
-    keyspace: &Arc<KeyspaceReplica>,
-    parts: Streaming<pb::KeyspaceRestoreRequest>,
-) -> Result<LoadStream, ApiError> {
-    check_root(caller)?;
-    Ok(load::spawn(keyspace, Principal::Node, parts.map_ok(|part| part.blob).boxed(), IfWritten::Compare, 0))
-}
-
-/// Like [`restore`], but raises the revisions by the number in the first message.
-pub async fn restore_with_bump(
+pub async fn restore(
     caller: &Caller<'_>,
     keyspace: &Arc<KeyspaceReplica>,
     mut parts: Streaming<pb::KeyspaceRestoreRequest>,
@@ -75,28 +66,34 @@ pub async fn restore_with_bump(
     let bump = i64::try_from(first.bump_revision).ok().filter(|bump| *bump <= MAX_BUMP);
     let bump =
         bump.ok_or_else(|| Status::invalid_argument("quorate: a revision can rise by 2^60 at most"))?;
+    let revisions = Revisions::new(first.keep_history, bump);
     let parts = futures_util::stream::iter([Ok(first)]).chain(parts).map_ok(|part| part.blob).boxed();
-    Ok(load::spawn(keyspace, Principal::Node, parts, IfWritten::Compare, bump))
+    Ok(load::spawn(keyspace, Principal::Node, parts, IfWritten::Compare, revisions))
 }
 
-/// Checks that the keyspace has the same content as `snapshot`, and returns the keyspace's revision. Keys
-/// with a lease may have been deleted since the snapshot, because leases expire. Any other write is a
-/// mismatch.
-pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File, bump: i64) -> Result<i64, Status> {
-    let mut is_any_absent = false;
+/// Checks that the keyspace has the same content as `snapshot`, and returns the keyspace's revision. Its
+/// history may have been compacted, and keys with a lease may have been deleted, because leases expire. Any
+/// other write is a mismatch.
+pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64, Status> {
+    // The keys without a lease whose newest version so far the keyspace lacks.
+    let mut missing = BTreeSet::new();
+    // The number of the keyspace's present keys that the snapshot has.
+    let mut found = 0;
     let compared = quorate_snapshot::commands(snapshot, Path::new("what was sent"), &mut |load| {
         let state = keyspace.state.read();
-        let is_same = match load::bumped(load, bump) {
+        let is_same = match load {
             Load::Records { records, .. } => records.iter().all(|(revision, record)| {
                 let own = state.storage().get(*revision);
-                is_any_absent |= own.is_none();
+                match record {
+                    Record::Put(kv) if own.is_none() && kv.lease == 0 => missing.insert(kv.key.to_vec()),
+                    _ => missing.remove(&record.key()[..]),
+                };
+                let present = state.at(record.key(), state.revision());
+                found += u64::from(present.is_some_and(|it| matches!(record, Record::Put(kv) if *kv == it)));
                 own.map_or(revision.main <= state.compact_revision(), |own| own == *record)
             }),
             Load::Finish(loaded) => {
-                // If the snapshot was taken during a compaction, that compaction may since have removed some
-                // of the snapshot's key versions. Otherwise none may be missing from the keyspace.
-                let was_compacting = loaded.finished_compaction < loaded.compact_revision;
-                (was_compacting || !is_any_absent) && is_unchanged_since(&state, &loaded)
+                missing.is_empty() && found >= state.key_count() && is_unchanged_since(&state, &loaded)
             }
         };
         if is_same { Ok(()) } else { Err(SnapshotError::Refused) }
@@ -111,10 +108,10 @@ pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File, bump: i64) -> 
 }
 
 fn is_unchanged_since<S: Storage>(state: &State<S>, loaded: &Loaded) -> bool {
-    let mut is_unchanged = state.revision() >= loaded.revision
-        && state.compact_revision() == loaded.compact_revision
-        && **state.auth() == state.auth_after_load(&loaded.auth);
-    let had_lease = |key: &[u8]| state.at(key, loaded.revision).is_some_and(|before| before.lease != 0);
+    let mut is_unchanged =
+        state.revision() >= loaded.revision && **state.auth() == state.auth_after_load(&loaded.auth);
+    let oldest = loaded.revision.max(state.compact_revision());
+    let had_lease = |key: &[u8]| state.at(key, oldest).is_some_and(|before| before.lease != 0);
     state.storage().scan(Revision { main: loaded.revision.saturating_add(1), sub: 0 }, &mut |_, record| {
         is_unchanged = is_unchanged && matches!(record, Record::Tombstone { key } if had_lease(&key));
         is_unchanged

@@ -105,6 +105,7 @@ impl Caller<'_> {
         &self,
         name: String,
         settings: GroupSettings,
+        is_for_load: bool,
     ) -> Result<pb::Keyspace, Status> {
         let write_quorum = self.as_node().replica.view.write_quorum();
         let wanted = self.wanted_replicas(&settings);
@@ -120,6 +121,7 @@ impl Caller<'_> {
             let room = self.as_node().cluster.check_room(&replicas).await;
             room.map_err(|refusal| Status::resource_exhausted(format!("quorate: {refusal}")))?;
         }
+        self.set_first_revision(&name, is_for_load).await?;
         let change = DirectoryChange::Create { name: name.clone(), settings, write_quorum, replicas };
         self.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
         let created = self.new_keyspace(&name).await?;
@@ -230,8 +232,8 @@ impl pb::keyspaces_server::Keyspaces for Service {
         &self,
         request: Request<pb::KeyspaceCreateRequest>,
     ) -> Result<Response<pb::KeyspaceCreateResponse>, Status> {
-        let (caller, pb::KeyspaceCreateRequest { name, settings }) = self.admit(request)?;
-        let keyspace = caller.create_keyspace(name, self::settings(settings)?).await?;
+        let (caller, pb::KeyspaceCreateRequest { name, settings, for_load }) = self.admit(request)?;
+        let keyspace = caller.create_keyspace(name, self::settings(settings)?, for_load).await?;
         Ok(Response::new(pb::KeyspaceCreateResponse { keyspace: Some(keyspace) }))
     }
 
@@ -325,7 +327,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         request: Request<Streaming<pb::KeyspaceLoadRequest>>,
     ) -> Result<Response<Self::KeyspaceLoadStream>, Status> {
         let (caller, parts) = self.admit_stream(request)?;
-        Ok(Response::new(load::begin(&caller, parts)?))
+        Ok(Response::new(load::begin(&caller, parts).await?))
     }
 
     async fn node_list(

@@ -15,7 +15,8 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_kv::{Command, Load, Principal, ROOT, Revision, Secret, levels};
+use quorate_kv::{Command, Load, Principal, ROOT, Revision, Secret, levels, revision_after_loss};
+use quorate_node::replica::ticks::wall_us;
 use quorate_snapshot::SnapshotError;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Sender};
@@ -54,13 +55,38 @@ pub enum IfWritten {
     Compare,
 }
 
+/// Where a loaded keyspace continues.
+#[derive(Clone, Copy)]
+pub enum Revisions {
+    /// At the snapshot's revision.
+    Kept,
+    /// Above all that clients may have seen, and at least this much above the snapshot's.
+    Skipped { least: i64 },
+}
+
+impl Revisions {
+    pub fn new(keeps_history: bool, least: i64) -> Self {
+        if keeps_history { Revisions::Kept } else { Revisions::Skipped { least } }
+    }
+
+    /// Raises the revision at which a load ends, and marks all earlier ones as compacted. Watchers then read
+    /// again, instead of waiting for revisions that they have seen before.
+    fn apply_to(self, mut load: Load) -> Load {
+        if let (Load::Finish(loaded), Revisions::Skipped { least }) = (&mut load, self) {
+            let asked = loaded.revision.saturating_add(least);
+            loaded.revision = revision_after_loss(loaded.revision, wall_us()).max(asked);
+            loaded.compact_revision = loaded.revision;
+        }
+        load
+    }
+}
+
 struct Loading {
     group: Arc<KeyspaceReplica>,
     principal: Principal,
     answers: Sender<Result<pb::KeyspaceLoadResponse, Status>>,
     records: u64,
-    /// By how much the revision is raised.
-    bump: i64,
+    revisions: Revisions,
 }
 
 /// Returns a load command without records. Applying it discards the data of any unfinished load.
@@ -68,26 +94,20 @@ fn nothing() -> Load {
     Load::Records { after: Revision::default(), records: Vec::new() }
 }
 
-/// Raises the revision at which a load ends, and marks all earlier ones as compacted. Watchers then read
-/// again, instead of waiting for revisions that they have seen before the backup was restored.
-pub(super) fn bumped(mut load: Load, bump: i64) -> Load {
-    if let Load::Finish(loaded) = &mut load
-        && bump > 0
-    {
-        loaded.revision = loaded.revision.saturating_add(bump);
-        loaded.compact_revision = loaded.revision;
-    }
-    load
-}
-
 /// Starts loading a snapshot into the keyspace, and returns the stream of progress messages.
 ///
 /// # Errors
 /// Fails if the caller lacks permission.
-pub fn begin(caller: &Caller<'_>, parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<LoadStream, ApiError> {
+pub async fn begin(
+    caller: &Caller<'_>,
+    mut parts: Streaming<pb::KeyspaceLoadRequest>,
+) -> Result<LoadStream, Status> {
     let principal = caller.principal()?.clone();
     caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;
-    Ok(spawn(caller.as_node(), principal, parts.map_ok(|part| part.blob).boxed(), IfWritten::Refuse, 0))
+    let first = caller.patiently(parts.message()).await??.unwrap_or_default();
+    let revisions = Revisions::new(first.keep_history, 0);
+    let parts = futures_util::stream::iter([Ok(first)]).chain(parts).map_ok(|part| part.blob).boxed();
+    Ok(spawn(caller.as_node(), principal, parts, IfWritten::Refuse, revisions))
 }
 
 pub fn spawn(
@@ -95,10 +115,10 @@ pub fn spawn(
     principal: Principal,
     parts: Parts,
     if_written: IfWritten,
-    bump: i64,
+    revisions: Revisions,
 ) -> LoadStream {
     let (answers, stream) = mpsc::channel(MAX_UNREAD);
-    let mut loading = Loading { group: Arc::clone(group), principal, answers, records: 0, bump };
+    let mut loading = Loading { group: Arc::clone(group), principal, answers, records: 0, revisions };
     tokio::spawn(async move {
         let permit = RECEIVING.acquire().await;
         let working = std::thread::Builder::new().name("load".to_owned()).spawn(move || {
@@ -130,7 +150,7 @@ impl Loading {
                 if if_written == IfWritten::Compare
                     && error == ApiError::from(quorate_kv::Error::NotEmpty) =>
             {
-                let revision = backup::compare(&self.group, self.receive(parts)?, self.bump)?;
+                let revision = backup::compare(&self.group, self.receive(parts)?)?;
                 return Ok(pb::KeyspaceLoadResponse { records: 0, revision });
             }
             result => result?,
@@ -138,7 +158,7 @@ impl Loading {
         let file = self.receive(parts)?;
         let mut refused = None;
         let loaded = quorate_snapshot::commands(file, Path::new("what was sent"), &mut |load| {
-            self.load(bumped(load, self.bump)).map_err(|error| {
+            self.load(self.revisions.apply_to(load)).map_err(|error| {
                 refused = Some(error);
                 SnapshotError::Refused
             })

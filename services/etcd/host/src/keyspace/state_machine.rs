@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate_keyspace::request::peek_origin;
-use quorate_keyspace::{Executed, Executor, Output};
+use quorate_keyspace::{Executed, Executor, Input, Output};
 use quorate_kv::{Applied, Command, Outcome};
 use quorate_node::groups::GroupId;
 use quorate_node::replica::proposals::{Origin, Proposer};
@@ -140,6 +140,10 @@ impl KindHost for KeyspaceReplica {
                 in_use_bytes: self.capacity.get().in_use,
                 is_full: self.capacity.get().is_full() || self.replica.index.is_full(),
             },
+            PeerRequest::SkipRevisions { to } => {
+                self.machine.submit(Input::SkipRevisions(to));
+                self.answer(PeerRequest::Keyspace)
+            }
             PeerRequest::Retire => self.retire_here(),
             PeerRequest::HashKv { applied, revision } => self.replica.hash_here(applied, revision),
             request => self.cluster.answer(&request),

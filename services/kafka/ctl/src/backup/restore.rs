@@ -25,7 +25,7 @@ pub(super) fn broker_settings(session: &Session, saved: &[pb::SavedTopicSetting]
     })?;
     let present = session.call(&pb::TopicsPlanRequest {})?.broker_settings;
     for pb::SavedTopicSetting { name, value, .. } in saved.iter().filter(|it| !present.contains(it)) {
-        session.warn(format_args!(
+        session.leave_out(format!(
             "the broker setting {name}={value} is not restored, because the cluster has topics or another \
              value, or refuses this one: set it with kafka-configs"
         ));

@@ -35,9 +35,7 @@ fn refusal(directory: &Directory, members: &[u64], code: Code) -> Option<String>
     if let Err(misfit) = directory.check_code(code, members) {
         let remedy = match directory.best_code(members) {
             Some(best) => format!("the code {best} fits"),
-            None if matches!(misfit, Misfit::Replicas(_)) => {
-                "no code fits this cluster, unless `quorate replicas` lowers that number".into()
-            }
+            None if matches!(misfit, Misfit::Replicas(_)) => "no code fits that many replicas".into(),
             None => "no code fits this cluster".into(),
         };
         return Some(format!("{}; {remedy}", misfit.explain(code)));
@@ -144,8 +142,11 @@ fn describe(
     let erasure = directory.erasure();
     let CodingTotals { coded_bytes, waiting_bytes, degraded_bytes } = CodingTotals::of(directory, &reports);
     let full_members = Vec::from_iter(members.full_members());
-    let misfit =
-        erasure.code.and_then(|code| Some(directory.check_code(code, &full_members).err()?.explain(code)));
+    let misfit = erasure.code.and_then(|code| {
+        let misfit = directory.check_code(code, &full_members).err()?;
+        let remedy = if matches!(misfit, Misfit::Replicas(_)) { "lower that number" } else { "add members" };
+        Some(format!("{}: {remedy}, or set another code", misfit.explain(code)))
+    });
     let member = |(id, report): (u64, CodingReport)| pb::ErasureMember {
         id,
         name: members.name_of(id),
@@ -162,7 +163,7 @@ fn describe(
         coded_bytes,
         waiting_bytes,
         degraded_bytes,
-        misfit: misfit.map(|why| format!("{why}: add members, or set another code")).unwrap_or_default(),
+        misfit: misfit.unwrap_or_default(),
         members: reports.into_iter().map(member).collect(),
     }
 }

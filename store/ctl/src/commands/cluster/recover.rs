@@ -72,7 +72,8 @@ impl Recover {
                 context.until_moved(await_rebuilds(&calls, &plan)).await?;
                 eprintln!(
                     "Recovered. Add members in the place of the lost ones, and see `quorate status` and \
-                     `quorate files lost`."
+                     `quorate files lost`. Where a group may lack its last writes, withdraw again the users, keys \
+                     and passwords that you withdrew just before the loss."
                 );
             }
         }

@@ -39,7 +39,7 @@ pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientE
     let connection = source.connect().await?;
     let refused = |status| connection.refused(&status);
     let mut snapshot = connection.receive(&pb::SnapshotRequest {}).await.map_err(refused)?;
-    let mut load = Load::begin(target).await.map_err(|error| restored(error, source))?;
+    let mut load = Load::begin(target, true).await.map_err(|error| restored(error, source))?;
     while let Some(pb::SnapshotResponse { blob, .. }) = snapshot.next().await.map_err(refused)? {
         if !load.send(blob).await {
             break;
@@ -73,8 +73,8 @@ pub(super) fn explain(error: ClientError, source: &Client) -> ClientError {
         return error;
     }
     let why = format!(
-        "{} has compacted changes that the target lacks, so the target must be filled again: delete and create the keyspace, or \
-         restore a new snapshot",
+        "{} has compacted changes that the target lacks, so the target must be filled again: delete and create the keyspace \
+         (with --for-load), or restore a new snapshot",
         endpoints(source)
     );
     ClientError::Explained(Box::new(error), why)

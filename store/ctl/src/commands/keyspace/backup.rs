@@ -2,10 +2,11 @@
 //! loads the snapshot, and then gives the keyspace its settings.
 
 use std::io::Read;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use quorate_api::levels;
-use quorate_api::proto::etcdserverpb::StatusRequest;
+use quorate_api::proto::etcdserverpb::{MemberListRequest, StatusRequest};
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::saved_group::Kind as Saved;
 use quorate_backup::session::Session;
@@ -15,8 +16,8 @@ use quorate_client::{ClientError, Connection};
 
 const DEFAULT_KEYSPACE: &str = "default";
 
-/// The cluster level from which all members can raise the revision in a restore.
-const BUMP_LEVEL: u32 = levels::REVISION_BUMP;
+/// Members of release 0.5 raise a revision only by the number that they are given.
+const BUMP_BELOW_LEVEL_8: u64 = 1_000_000_000;
 
 const PART_BYTES: usize = 256 << 10;
 
@@ -26,10 +27,16 @@ const BASE_QUOTA_BYTES: u64 = 256 << 20;
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct KeyspaceBackup {
-    /// Raise the revision of every restored keyspace by this number and compact its history, so that clients
-    /// that have seen later revisions restart their watches
+    /// Continue each keyspace at the saved revision, with its history. Clients that have seen later revisions
+    /// then miss changes
+    #[arg(long, conflicts_with = "bump_revision")]
+    keep_history: bool,
+    /// Raise the revision of every restored keyspace by at least this number
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(..1 << 61))]
     bump_revision: Option<u64>,
+    /// The cluster's level when the restore began.
+    #[arg(skip)]
+    level: OnceLock<u32>,
 }
 
 impl Kind for KeyspaceBackup {
@@ -57,24 +64,57 @@ impl Kind for KeyspaceBackup {
         run.session.retry(|connection| save(run, &connection.to_keyspace(group.name)?, file)).map(Some)
     }
 
-    /// An older member would ignore `--bump-revision`, and a keyspace can be loaded only once.
-    fn check_restore(&self, session: &Session, _: &[&str]) -> Result<()> {
-        if self.bump_revision.unwrap_or(0) > 0 {
-            // This call waits until a new cluster has set its level.
-            session.plan()?;
-            if session.call(&StatusRequest {})?.level < BUMP_LEVEL {
-                return Err(ClientError::Input(format!(
-                    "--bump-revision needs a cluster at level {BUMP_LEVEL} (see `quorate upgrade`)"
-                )));
-            }
+    /// An older member would keep the revisions, and a keyspace can be loaded only once.
+    fn check_restore(&self, session: &Session, names: &[&str]) -> Result<()> {
+        if self.keep_history || names.is_empty() {
+            return Ok(());
+        }
+        // This call waits until a new cluster has set its level.
+        session.plan()?;
+        let level = session.call(&StatusRequest {})?.level;
+        if *self.level.get_or_init(|| level) < levels::REVISION_BUMP {
+            return Err(ClientError::Input(format!(
+                "a cluster at level {level} would use revisions twice: see `quorate upgrade`, or --keep-history"
+            )));
         }
         Ok(())
     }
 
     fn restore(&self, task: &Task<'_>) -> Result<()> {
         let Some(Saved::Keyspace(saved)) = task.group.saved.kind else { return Err(incomplete("settings")) };
-        restore(task, saved, self.bump_revision.unwrap_or(0))
+        let is_mixed = self.level.get().is_some_and(|level| *level < levels::LINEAGE);
+        let least = if is_mixed { BUMP_BELOW_LEVEL_8 } else { 0 };
+        let bump_revision = self.bump_revision.unwrap_or(0).max(least);
+        let first =
+            pb::KeyspaceRestoreRequest { blob: Bytes::new(), bump_revision, keep_history: self.keep_history };
+        restore(task, saved, &first)?;
+        let pin =
+            task.manifest.pins.iter().find(|pin| pin.keyspace == task.name && task.name == task.group.name);
+        if let Some(pb::SavedPin { keyspace, members }) = pin
+            && let Err(error) = restore_pin(task.session, keyspace, members)
+        {
+            task.session.leave_out(format!(
+                "the pin of keyspace {keyspace} to {} is not restored: {error}",
+                members.join(", ")
+            ));
+        }
+        Ok(())
     }
+
+    fn credentials(&self, _: &str) -> Option<&'static str> {
+        Some("the users and roles of keyspaces")
+    }
+}
+
+/// Pins a keyspace to the members that have these names.
+fn restore_pin(session: &Session, keyspace: &str, names: &[String]) -> Result<()> {
+    let known = session.call(&MemberListRequest::default())?.members;
+    let id_of = |name: &String| {
+        let found = known.iter().find(|member| member.name == *name).map(|member| member.id);
+        found.ok_or_else(|| ClientError::Input(format!("the cluster has no member {name}")))
+    };
+    let members = names.iter().map(id_of).collect::<Result<_>>()?;
+    session.call(&pb::KeyspaceMoveRequest { name: keyspace.into(), members }).map(drop)
 }
 
 fn save(run: &Run<'_>, connection: &Connection, path: &Location) -> Result<pb::BackupEntry> {
@@ -90,9 +130,8 @@ fn save(run: &Run<'_>, connection: &Connection, path: &Location) -> Result<pb::B
     Ok(pb::BackupEntry { sha256: sealed::check(path, drop)?, bytes: size, ..Default::default() })
 }
 
-fn restore(task: &Task<'_>, saved: pb::KeyspaceSettings, bump_revision: u64) -> Result<()> {
-    let load =
-        || task.session.retry(|connection| load(task, &connection.to_keyspace(task.name)?, bump_revision));
+fn restore(task: &Task<'_>, saved: pb::KeyspaceSettings, first: &pb::KeyspaceRestoreRequest) -> Result<()> {
+    let load = || task.session.retry(|connection| load(task, &connection.to_keyspace(task.name)?, first));
     if task.name == DEFAULT_KEYSPACE {
         return load();
     }
@@ -110,9 +149,11 @@ fn restore(task: &Task<'_>, saved: pb::KeyspaceSettings, bump_revision: u64) -> 
     });
     match found {
         None => {
-            _ = task
-                .session
-                .call(&pb::KeyspaceCreateRequest { name: task.name.into(), settings: Some(loading) })?
+            _ = task.session.call(&pb::KeyspaceCreateRequest {
+                name: task.name.into(),
+                settings: Some(loading),
+                for_load: true,
+            })?
         }
         Some(settings) if settings == loading => {}
         Some(settings) if settings == wanted => return load(),
@@ -127,15 +168,16 @@ fn restore(task: &Task<'_>, saved: pb::KeyspaceSettings, bump_revision: u64) -> 
     task.session.call(&pb::KeyspaceSetRequest { name: task.name.into(), settings: Some(wanted) }).map(drop)
 }
 
-fn load(task: &Task<'_>, connection: &Connection, bump_revision: u64) -> Result<()> {
+fn load(task: &Task<'_>, connection: &Connection, first: &pb::KeyspaceRestoreRequest) -> Result<()> {
     let session = task.session;
     let (mut file, _) = task.file.open()?;
-    let first = pb::KeyspaceRestoreRequest { blob: Bytes::new(), bump_revision };
-    let mut call = session.wait(connection, connection.converse(&first))?;
+    let mut call = session.wait(connection, connection.converse(first))?;
     let mut buffer = vec![0; PART_BYTES];
     while let read @ 1.. = file.read(&mut buffer).map_err(failed(&task.file))? {
-        let part =
-            pb::KeyspaceRestoreRequest { blob: Bytes::copy_from_slice(&buffer[..read]), bump_revision: 0 };
+        let part = pb::KeyspaceRestoreRequest {
+            blob: Bytes::copy_from_slice(&buffer[..read]),
+            ..Default::default()
+        };
         // If the member has ended the call, stop sending: the response below has the reason.
         if !session.wait(connection, async { Ok(call.send(&part).await) })? {
             break;
@@ -147,11 +189,6 @@ fn load(task: &Task<'_>, connection: &Connection, bump_revision: u64) -> Result<
     loop {
         match session.wait(connection, call.next())? {
             Some(pb::KeyspaceLoadResponse { revision: 0, .. }) => session.advance(PART_BYTES as u64),
-            Some(pb::KeyspaceLoadResponse { revision, .. }) if revision.unsigned_abs() <= bump_revision => {
-                return Err(ClientError::Input(format!(
-                    "it is at revision {revision}, which was not raised: delete it, and restore it again"
-                )));
-            }
             Some(_) => break,
             None => return Err(incomplete("revision")),
         }

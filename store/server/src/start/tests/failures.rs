@@ -20,7 +20,7 @@ fn the_others_serve_the_clients_of_a_failed_leader_and_the_status_names_it() {
     let clients =
         runtime.block_on(async { [0, 2, 4].map(|at| raw::at(&format!("http://127.0.0.1:{}", ports[at]))) });
     runtime
-        .block_on(clients[0].call(pb::KeyspaceCreateRequest { name: "t".into(), settings: None }))
+        .block_on(clients[0].call(pb::KeyspaceCreateRequest { name: "t".into(), ..Default::default() }))
         .expect("created");
     let replica = |at: usize| Some(nodes[at].first().shared.keyspaces.get("t")?.replica.clone());
     let mut leader = None;

@@ -21,7 +21,8 @@ fn a_member_without_a_route_describes_a_keyspace_and_does_not_report_it_created(
     nodes[2].manager.take().expect("it runs").join().expect("no panic");
 
     let service = |node: &Node| Service::new(node.first().clone());
-    let create = |name: &str| Request::new(pb::KeyspaceCreateRequest { name: name.into(), settings: None });
+    let create =
+        |name: &str| Request::new(pb::KeyspaceCreateRequest { name: name.into(), ..Default::default() });
     let listed = nodes[0].node.runtime.block_on(async {
         service(&nodes[0]).keyspace_create(create("t")).await.expect("a majority has it");
         service(&nodes[2]).keyspace_list(Request::new(Default::default())).await.expect("a list").into_inner()

@@ -9,7 +9,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_harness::s3::Request;
 use quorate_harness::{Cluster, TIMEOUT, raw, run_async, wait_until};
 
-use super::{await_store_id, back_up, begin, blank, fails, files_in, json, said, single, text};
+use super::{back_up, begin, blank, fails, files_in, json, said, single, text};
 use crate::common::{free_ports, full_pipe, ok, quorate, refused};
 use crate::files::packs;
 use crate::files::store::{BLOCK_BYTES, BUCKET, Objects, Store, content, small_blobs};
@@ -180,7 +180,6 @@ mod long {
         let size = |number| if number % 10 == 0 { 200_000 } else { 6000 };
         let mut objects: Objects = (0..1200).map(|number| (format!("{number:04}"), size(number))).collect();
         store.fill(BUCKET, &objects);
-        await_store_id(&store.cluster);
         let (folder, first) = back_up(&store.cluster);
         let whole = size_of(&folder);
         let changed: Objects =

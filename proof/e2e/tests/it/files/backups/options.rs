@@ -1,5 +1,7 @@
 //! Backups in another store, partial runs, raised revisions, and the backup of `quorate dev`.
 
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
 
 use quorate_harness::Process;
@@ -8,7 +10,7 @@ use quorate_harness::redis::Redis;
 use quorate_harness::s3::{KEY_ID, List, SECRET};
 use serde_json::Value;
 
-use super::{await_store_id, back_up, blank, fails, json, said, single, text};
+use super::{back_up, blank, fails, json, said, single, text};
 use crate::common::{free_ports, ok, quorate, refused};
 use crate::files::store::{BUCKET, Store, small_blobs};
 
@@ -64,6 +66,45 @@ fn a_prune_in_another_store_waits_for_a_run_and_removes_a_killed_one() {
     assert_eq!(["/blobs/", "/locks/", "/runs/2999"].map(|folder| keys_in(other, folder).len()), [0; 3]);
 }
 
+/// Starts a gateway before `other` that answers each `HEAD` of a manifest with a bare 404. Returns its URL.
+fn gateway_without_route(other: &Store) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    let port = other.cluster.s3_port(0);
+    let relay = move |mut client: TcpStream| -> std::io::Result<()> {
+        let mut store = TcpStream::connect(("127.0.0.1", port))?;
+        let mut answers = store.try_clone()?;
+        let mut back = client.try_clone()?;
+        std::thread::spawn(move || std::io::copy(&mut answers, &mut back));
+        let mut buffer = [0; 8192];
+        while let read @ 1.. = client.read(&mut buffer)? {
+            let request = String::from_utf8_lossy(&buffer[..read]);
+            match request.starts_with("HEAD ") && request.contains("/manifest ") {
+                true => client.write_all(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n")?,
+                false => store.write_all(&buffer[..read])?,
+            }
+        }
+        store.shutdown(Shutdown::Both)
+    };
+    std::thread::spawn(move || {
+        listener.incoming().flatten().for_each(|client| drop(std::thread::spawn(move || relay(client))))
+    });
+    url
+}
+
+#[test]
+fn a_bare_404_makes_a_prune_delete_nothing() {
+    let store = &single();
+    let other = &single();
+    store.fill(BUCKET, &small_blobs("object", 2));
+    succeeds(remote(store, other, "backup"));
+    let before = keys_in(other, PREFIX);
+    let mut prune = remote(store, other, "backup prune --keep=3");
+    let output = output(prune.env("AWS_ENDPOINT_URL_S3", gateway_without_route(other)));
+    assert_eq!(keys_in(other, PREFIX), before, "{output:?}");
+    assert!(output.status.code() == Some(1) && said(&output).contains("answers 404"), "{output:?}");
+}
+
 #[test]
 fn a_partial_run_neither_hides_nor_displaces_a_whole_one() {
     let store = single();
@@ -94,11 +135,11 @@ fn a_restore_raises_the_revision_of_every_keyspace() {
     let (folder, _) = back_up(&store.cluster);
     let target = blank(1);
     for _ in 0..2 {
-        target.cluster.ok(0, &["restore", text(&folder), "--bump-revision=1000"]);
+        target.cluster.ok(0, &["restore", text(&folder), &format!("--bump-revision={}", 1u64 << 58)]);
     }
     for keyspace in keyspaces {
         let read = json(&target.cluster.ok(0, &["get", "a", keyspace, "-w=json"]));
-        assert!(read["header"]["revision"] == 1002 && read["count"] == 1, "{read}");
+        assert!(read["header"]["revision"].as_i64() == Some(2 + (1 << 58)) && read["count"] == 1, "{read}");
         fails(&target.cluster, &["get", "a", "--rev=2", keyspace], &["compacted"]);
     }
 }
@@ -138,7 +179,6 @@ mod long {
         objects.insert("large".into(), 17 << 20);
         assert_refused(&mut remote(other, other, "backup"), "in the cluster that is saved");
         store.fill(BUCKET, &objects);
-        await_store_id(&store.cluster);
         succeeds(remote(store, other, "backup"));
         store.cluster.s3(0).delete(BUCKET, &objects.pop_last().expect("an object").0).expect("deleted");
         let second = succeeds(remote(store, other, "backup"));

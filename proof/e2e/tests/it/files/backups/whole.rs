@@ -237,7 +237,7 @@ fn a_backup_under_load_is_restored_into_three_members_and_into_one() {
 
     for members in [3, 1] {
         let target = Secure::start(&office, members);
-        let output = target.run(0, &["restore", text(&folder)]);
+        let output = target.run(0, &["restore", text(&folder), "--keep-history"]);
         assert!(said(&output).contains("the same command goes on, as their root"), "{output:?}");
         for _ in 0..2 {
             assert!(target.ok(&["restore", text(&folder), ROOT]).contains("4 keyspaces and 3 buckets"));

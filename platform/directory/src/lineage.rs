@@ -1,0 +1,235 @@
+//! What tells a cluster and its keyspaces from their predecessors.
+//!
+//! **A cluster has a random identity.** The id that etcd's API reports follows from the flags, so a cluster
+//! that is founded anew has that of the lost one. Backups are judged by the identity instead.
+//!
+//! **No revision that a client may have seen is used again.** Nobody knows the last revision of lost data,
+//! and the same backup can be restored twice. So the new revision comes from the clock, which advances faster
+//! than a keyspace does, and all earlier revisions count as compacted.
+//!
+//! | a keyspace | continues at | which is set by |
+//! |---|---|---|
+//! | is loaded from a snapshot | [`revision_after_loss`] | the member that loads it |
+//! | is rebuilt from one replica | the same | that replica, before the others copy it |
+//! | is the default keyspace of `snapshot restore` | the same | a command, before any client is served |
+//! | is created under a name that was in use | the same | [`LineageChange::NextRevision`] |
+//! | returns from the trash after a successor | the same | a command, before it has its name back |
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+
+use quorate_protocol::layout;
+
+use crate::{Directory, GroupKind, MAX_KEYSPACES};
+
+/// 2026-01-01 in microseconds since the Unix epoch. Counted from there, revisions stay below 2^53, which
+/// JSON's readers keep exactly, for more than 280 years.
+const EPOCH_US: u64 = 1_767_225_600_000_000;
+
+/// The highest revision that a clock can cause.
+const MAX_CLOCK_REVISION: u64 = 1 << 60;
+
+/// How far a revision rises if the clock is unknown or behind it.
+pub const BLIND_REVISION_STEP: i64 = 1_000_000_000;
+
+/// Returns the revision at which a keyspace continues if clients may have seen later ones than `last`.
+pub fn revision_after_loss(last: i64, wall_us: u64) -> i64 {
+    match wall_us.saturating_sub(EPOCH_US).min(MAX_CLOCK_REVISION) as i64 {
+        by_clock if by_clock > last.max(BLIND_REVISION_STEP) => by_clock,
+        _ => last.saturating_add(BLIND_REVISION_STEP),
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// The cluster's identity; 0 until the cluster has reached level 8.
+    pub cluster: u64,
+    /// The revision of the snapshot from which the cluster was founded, if it must not continue there. Each
+    /// founder is restored at another time, so they agree on the new revision through the log.
+    pub restored_revision: i64,
+    /// The keyspace that was last deleted under each name, by the hash of the name. The oldest are forgotten
+    /// beyond [`MAX_KEYSPACES`].
+    deleted: BTreeMap<u64, Predecessor>,
+    /// The revisions at which keyspaces were founded, by id, unless that was 1.
+    first_revisions: BTreeMap<u32, i64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Predecessor {
+    id: u32,
+    next_revision: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LineageChange {
+    /// Gives the cluster this identity, unless it has one. A cluster that gets it and whose trash is off also
+    /// gets this retention.
+    Identify { cluster: u64, trash_retention_ms: u64 },
+    /// Sets the revision at which the next keyspace with the name of a deleted one is founded.
+    NextRevision { name: String, revision: i64 },
+}
+
+layout!(struct Lineage { cluster, restored_revision, deleted, first_revisions });
+layout!(struct Predecessor { id, next_revision });
+layout!(enum LineageChange "lineage: unknown change" {
+    1 => Identify { cluster, trash_retention_ms },
+    2 => NextRevision { name, revision },
+});
+
+/// FNV-1a. The results are stored, so this function never changes.
+fn hash(name: &str) -> u64 {
+    name.bytes()
+        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+}
+
+impl Lineage {
+    /// Returns the lineage of a cluster that is founded from a snapshot at this revision.
+    pub fn restored_at(revision: i64) -> Self {
+        Lineage { restored_revision: revision, ..Lineage::default() }
+    }
+
+    /// Returns the id of the keyspace that was last deleted under this name.
+    pub fn last_deleted(&self, name: &str) -> Option<u32> {
+        self.deleted.get(&hash(name)).map(|predecessor| predecessor.id)
+    }
+
+    /// Returns the revision at which a group is founded, unless that is 1.
+    pub fn first_revision(&self, id: u32) -> Option<i64> {
+        self.first_revisions.get(&id).copied()
+    }
+
+    /// Below level 8 nothing is recorded, because members of earlier releases must have the same state.
+    pub(crate) fn record_deletion(&mut self, name: &str, id: u32) {
+        if self.cluster == 0
+            || GroupKind::of(name) != GroupKind::Keyspace
+            || crate::original_name(name) != name
+        {
+            return;
+        }
+        if self.deleted.len() >= MAX_KEYSPACES
+            && let Some((&oldest, _)) = self.deleted.iter().min_by_key(|(_, predecessor)| predecessor.id)
+        {
+            self.deleted.remove(&oldest);
+        }
+        self.deleted.insert(hash(name), Predecessor { id, next_revision: 1 });
+    }
+
+    pub(crate) fn record_creation(&mut self, name: &str, id: u32) {
+        if let Some(predecessor) = self.deleted.get(&hash(name)).filter(|it| it.next_revision > 1) {
+            self.first_revisions.insert(id, predecessor.next_revision);
+        }
+    }
+}
+
+impl Directory {
+    pub fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// Sets the lineage, when a stored directory is loaded or a snapshot is restored.
+    pub fn set_lineage(&mut self, lineage: Lineage) {
+        self.lineage = lineage;
+    }
+
+    /// Returns true if another keyspace has had the name of the keyspace `id` since that was deleted.
+    pub fn has_successor(&self, name: &str, id: u32) -> bool {
+        self.keyspace(name).is_some() || self.lineage.last_deleted(name).is_some_and(|last| last != id)
+    }
+
+    pub(crate) fn change_lineage(&mut self, change: &LineageChange) {
+        match *change {
+            LineageChange::Identify { cluster, trash_retention_ms } if self.lineage.cluster == 0 => {
+                self.lineage.cluster = cluster;
+                if self.administration.trash_retention_ms == 0 {
+                    self.administration.trash_retention_ms = trash_retention_ms;
+                }
+            }
+            LineageChange::Identify { .. } => {}
+            LineageChange::NextRevision { ref name, revision } => {
+                self.lineage.deleted.entry(hash(name)).and_modify(|it| it.next_revision = revision);
+            }
+        }
+    }
+
+    /// Removes an entry for good.
+    pub(crate) fn remove_entry(&mut self, id: u32) {
+        if let Ok((name, _)) = self.take(id) {
+            self.lineage.record_deletion(&name, id);
+            self.lineage.first_revisions.remove(&id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::{Deletion, DirectoryChange, GroupSettings, TrashChange};
+
+    fn apply(directory: &mut Directory, change: DirectoryChange) {
+        assert_eq!(directory.change(&change, &[7]), Ok(()));
+    }
+
+    fn create(directory: &mut Directory, revision: i64) -> u32 {
+        apply(
+            directory,
+            DirectoryChange::Lineage(LineageChange::NextRevision { name: "a".into(), revision }),
+        );
+        let settings = GroupSettings::default();
+        apply(
+            directory,
+            DirectoryChange::Create { name: "a".into(), settings, write_quorum: 0, replicas: Vec::new() },
+        );
+        directory.last_id()
+    }
+
+    fn identify(directory: &mut Directory, cluster: u64) {
+        apply(
+            directory,
+            DirectoryChange::Lineage(LineageChange::Identify { cluster, trash_retention_ms: 9 }),
+        );
+    }
+
+    #[test]
+    fn a_revision_rises_whatever_the_clock_says() {
+        let now_us = EPOCH_US + (1 << 45);
+        let first = revision_after_loss(12, now_us);
+        assert!(revision_after_loss(12, now_us + 1_000_000) > first + 500_000);
+        for wall_us in [0, EPOCH_US + 20, now_us, u64::MAX] {
+            assert!(revision_after_loss(12, wall_us) >= BLIND_REVISION_STEP);
+            assert!(revision_after_loss(first, wall_us) >= first + BLIND_REVISION_STEP);
+        }
+    }
+
+    #[test]
+    fn the_identity_and_the_trash_are_set_once() {
+        let directory = &mut Directory::default();
+        identify(directory, 5);
+        assert_eq!(directory.administration().trash_retention_ms, 9);
+        apply(directory, DirectoryChange::Trash(TrashChange::Retention(0)));
+        identify(directory, 6);
+        assert_eq!((directory.lineage().cluster, directory.administration().trash_retention_ms), (5, 0));
+    }
+
+    #[test]
+    fn deletions_are_recorded_only_with_an_identity() {
+        let directory = &mut Directory::default();
+        let id = create(directory, 50);
+        apply(directory, DirectoryChange::Remove { id });
+        let first = create(directory, 60);
+        assert_eq!(*directory.lineage(), Lineage::default());
+
+        identify(directory, 5);
+        apply(
+            directory,
+            DirectoryChange::Trash(TrashChange::Delete { id: first, deletion: Deletion::default() }),
+        );
+        assert!(!directory.has_successor("a", first));
+        let second = create(directory, 70);
+        assert_eq!(directory.lineage().first_revision(second), Some(70));
+        apply(directory, DirectoryChange::Delete { name: "a".into() });
+        assert!(directory.has_successor("a", first));
+        assert_eq!(directory.lineage().first_revision(second), None);
+    }
+}

@@ -1,0 +1,171 @@
+//! No revision that a client may have seen is used again, however a keyspace has lost its last writes.
+
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_harness::{Cluster, TIMEOUT, raw, run_async};
+use serde_json::Value;
+
+use crate::common::{setup, start};
+
+fn run(cluster: &Cluster, at: usize, line: &str) -> String {
+    cluster.retry(&[at], &Vec::from_iter(line.split(' ')), TIMEOUT)
+}
+
+/// Writes three times, and returns the first and the last revision.
+fn write(cluster: &Cluster, at: usize, keyspace: &str) -> [i64; 2] {
+    let [first, _, last] = [(); 3].map(|()| {
+        let answer = run(cluster, at, &format!("put k v --keyspace={keyspace} -w=json"));
+        let answer: Value = serde_json::from_str(&answer).expect("JSON");
+        answer["header"]["revision"].as_i64().expect("a revision")
+    });
+    [first, last]
+}
+
+/// Checks that a client that has seen the revision `seen` cannot go on from there. Returns the last revision
+/// that it has seen afterwards.
+#[track_caller]
+fn assert_beyond(cluster: &Cluster, at: usize, keyspace: &str, seen: i64) -> i64 {
+    let [first, last] = write(cluster, at, keyspace);
+    assert!(first > seen, "the revision {first} follows {seen}");
+    let output = cluster.run(&[at], &["get", "k", &format!("--rev={}", seen + 1), "--keyspace", keyspace]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("compacted"), "{output:?}");
+    last
+}
+
+fn path(cluster: &Cluster, name: &str) -> String {
+    cluster.home().join(name).display().to_string()
+}
+
+#[test]
+fn each_restore_of_a_backup_goes_on_beyond_the_one_before() {
+    let source = start(1);
+    let folder = path(&source, "backups");
+    for line in ["keyspace create empty", "put saved 1", &format!("backup {folder}")] {
+        run(&source, 0, line);
+    }
+    let mut seen = ["default", "empty"].map(|keyspace| (keyspace, write(&source, 0, keyspace)[1]));
+    for _ in 0..2 {
+        let target = start(1);
+        let watch =
+            pb::WatchCreateRequest { key: "k".into(), start_revision: seen[0].1 + 1, ..Default::default() };
+        run_async(async {
+            let mut watching = raw::Watching::open(&target.raw(0), watch).await.expect("a watch");
+            assert!(watching.next().await.expect("an answer").created);
+            for _ in 0..2 {
+                let output = target.run(&[0], &["restore", &folder]);
+                assert!(output.status.success(), "{output:?}");
+            }
+            for (keyspace, seen) in &mut seen {
+                *seen = assert_beyond(&target, 0, keyspace, *seen);
+            }
+            let answer = watching.next().await.expect("an answer");
+            assert!(answer.canceled && answer.compact_revision > 0, "{answer:?}");
+        });
+        assert_eq!(target.ok(0, &["get", "saved"]), "saved\n1\n");
+    }
+}
+
+#[test]
+fn a_repeated_restore_does_not_take_a_compacted_change_for_its_own_work() {
+    let cluster = start(1);
+    let folder = path(&cluster, "backups");
+    for line in ["keyspace create t", "put saved 1 --keyspace=t", &format!("backup {folder}")] {
+        run(&cluster, 0, line);
+    }
+    let restore = ["restore", &folder, "--only=t", "--as=copy"];
+    cluster.ok(0, &restore);
+    let deleted: Value =
+        serde_json::from_str(&run(&cluster, 0, "del saved --keyspace=copy -w=json")).expect("JSON");
+    run(&cluster, 0, &format!("compaction {} --physical --keyspace=copy", deleted["header"]["revision"]));
+    assert_eq!(cluster.run(&[0], &restore).status.code(), Some(1));
+}
+
+#[test]
+fn each_restore_of_a_snapshot_goes_on_beyond_the_one_before() {
+    let source = start(1);
+    let file = path(&source, "saved.db");
+    for line in ["put saved 1", &format!("snapshot save {file}")] {
+        run(&source, 0, line);
+    }
+    let mut seen = write(&source, 0, "default")[1];
+    for members in [3, 1] {
+        let mut target = Cluster::prepare(setup(members));
+        for at in 0..members {
+            assert!(target.restore(at, file.as_ref(), &[]).status.success());
+        }
+        // A majority is enough, although the level cannot rise without the last member.
+        (0..members.min(2)).for_each(|at| target.launch(at));
+        (0..members.min(2)).for_each(|at| target.await_ready(at));
+        seen = assert_beyond(&target, 0, "default", seen);
+        target.start_all();
+        run_async(async { assert_eq!(target.agree().await.1, seen) });
+    }
+    run(&source, 0, &format!("keyspace create loaded --snapshot {file}"));
+    assert_beyond(&source, 0, "loaded", seen);
+}
+
+#[test]
+fn a_keyspace_goes_on_beyond_every_other_that_had_its_name() {
+    let cluster = start(3);
+    let file = path(&cluster, "saved.db");
+    for line in ["trash retention 1h", "keyspace create t", &format!("snapshot save {file}")] {
+        run(&cluster, 0, line);
+    }
+    let mut seen = write(&cluster, 0, "t")[1];
+    // Without a successor, the history comes back from the trash.
+    for line in ["keyspace delete t", "trash restore keyspace/t", "get k --rev=2 --keyspace=t"] {
+        run(&cluster, 0, line);
+    }
+    for lines in [
+        &["keyspace delete t", "keyspace create t"][..],
+        &["trash restore keyspace/t --replace"],
+        &["keyspace delete t", "trash empty --all", "keyspace create t"],
+        &["keyspace delete t", "keyspace create t --for-load", &format!("keyspace load t {file}")],
+    ] {
+        lines.iter().for_each(|line| _ = run(&cluster, 1, line));
+        seen = assert_beyond(&cluster, 1, "t", seen);
+    }
+}
+
+/// Returns a cluster whose member 0 is down and lacks the last writes, and whose others are lost.
+fn with_outdated_survivor() -> (Cluster, [i64; 2]) {
+    let mut cluster = start(3);
+    for line in ["keyspace create t", "put saved 1 --keyspace=t", "get saved --keyspace=t"] {
+        run(&cluster, 0, line);
+    }
+    cluster.stop(0);
+    let seen = ["default", "t"].map(|keyspace| write(&cluster, 1, keyspace)[1]);
+    (1..3).for_each(|at| cluster.kill(at));
+    (cluster, seen)
+}
+
+#[test]
+fn a_member_that_is_forced_to_go_on_alone_skips_the_lost_revisions() {
+    let (mut cluster, [default, named]) = with_outdated_survivor();
+    cluster.launch_with(0, &["--force-new-cluster"]);
+    cluster.await_ready(0);
+    assert_beyond(&cluster, 0, "default", default);
+    assert_beyond(&cluster, 0, "t", named);
+}
+
+#[test]
+fn a_recovered_keyspace_skips_the_lost_revisions() {
+    let mut cluster = start(5);
+    for line in [
+        "keyspace create t",
+        "keyspace move t m0 m3 m4",
+        "put saved 1 --keyspace=t",
+        "get saved --keyspace=t",
+    ] {
+        run(&cluster, 0, line);
+    }
+    cluster.stop(0);
+    let seen = write(&cluster, 3, "t")[1];
+    (3..5).for_each(|at| cluster.kill(at));
+    cluster.restart(0);
+    run(&cluster, 0, "recover m3 m4 --apply --command-timeout=60s");
+    let last = assert_beyond(&cluster, 0, "t", seen);
+    cluster.kill(0);
+    cluster.restart(0);
+    assert_eq!(write(&cluster, 1, "t")[0], last + 1);
+    assert_eq!(run(&cluster, 1, "get saved --keyspace=t"), "saved\n1\n");
+}
