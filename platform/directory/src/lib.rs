@@ -255,10 +255,7 @@ impl Directory {
                 self.create(GroupKind::Keyspace, name, settings, *write_quorum, founders(replicas, voters))?;
             }
             DirectoryChange::CreateAll { kind, write_quorum, groups } => {
-                for (name, replicas) in groups {
-                    let settings = &GroupSettings::default();
-                    self.create(*kind, name, settings, *write_quorum, founders(replicas, voters))?;
-                }
+                self.create_all(*kind, *write_quorum, groups, voters)?
             }
             DirectoryChange::Remove { id } => self.remove(*id)?,
             DirectoryChange::Sharding(change) => self.change_sharding(change, voters)?,
@@ -396,6 +393,18 @@ impl Directory {
             validate_name(name)?;
         }
         self.insert(kind.name(name), settings, write_quorum, founders)
+    }
+
+    fn create_all(
+        &mut self,
+        kind: GroupKind,
+        write_quorum: u32,
+        groups: &[(String, Vec<u64>)],
+        voters: &[u64],
+    ) -> Result<(), Error> {
+        groups.iter().try_for_each(|(name, replicas)| {
+            self.create(kind, name, &GroupSettings::default(), write_quorum, founders(replicas, voters))
+        })
     }
 
     fn insert(

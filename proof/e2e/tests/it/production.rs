@@ -8,6 +8,7 @@ mod calls;
 mod certificates;
 mod creation;
 mod enrollment;
+mod erasure;
 mod events;
 mod grants;
 mod isolation;

@@ -122,7 +122,7 @@ async fn create(
     keep_history: bool,
 ) -> Result<(), ClientError> {
     let file = snapshot.as_deref().map(load::open).transpose()?;
-    request.for_load |= file.is_some();
+    request.skip_revisions &= file.is_none();
     let name = &request.name;
     let mut created = context.client.write(&request).await?.keyspace;
     if let Some(file) = file {
@@ -140,7 +140,11 @@ impl Keyspaces {
         let client = &context.client;
         match self.action {
             Action::Create { name, settings, snapshot, keep_history, for_load } => {
-                let request = pb::KeyspaceCreateRequest { name, settings: settings.over(None), for_load };
+                let request = pb::KeyspaceCreateRequest {
+                    name,
+                    settings: settings.over(None),
+                    skip_revisions: !for_load,
+                };
                 create(context, request, snapshot, keep_history).await
             }
             Action::Load { name, file, keep_history } => {

@@ -61,8 +61,9 @@ pub(super) async fn file(
 impl Load {
     pub(super) async fn begin(client: &Client, keep_history: bool) -> Result<Load, ClientError> {
         let connection = client.connect().await?;
-        let responses =
-            connection.converse(&pb::KeyspaceLoadRequest { blob: Bytes::new(), keep_history }).await;
+        let responses = connection
+            .converse(&pb::KeyspaceLoadRequest { blob: Bytes::new(), skip_revisions: !keep_history })
+            .await;
         let responses = responses.map_err(|status| connection.refused(&status))?;
         Ok(Load { connection, responses, sent: 0, reported: Instant::now(), is_refused: false })
     }
@@ -70,7 +71,7 @@ impl Load {
     /// Sends the next part. Returns false if the server accepts no more; [`Load::finish`] says why.
     pub(super) async fn send(&mut self, blob: Bytes) -> bool {
         self.sent += blob.len() as u64;
-        self.is_refused = !self.responses.send(&pb::KeyspaceLoadRequest { blob, keep_history: false }).await;
+        self.is_refused = !self.responses.send(&pb::KeyspaceLoadRequest { blob, ..Default::default() }).await;
         let sent = self.sent as i64;
         self.report(|| format!("{} sent", size(sent)));
         !self.is_refused

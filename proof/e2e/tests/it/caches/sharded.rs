@@ -125,6 +125,7 @@ mod long {
             create(&target, &format!("--no-password --shards 3 --proxy --rdb {folder}.rdb"));
             check(&target, 10_000, 1000);
             json(&target, 0, "cache delete jobs");
+            target.ok(0, &["trash", "empty", "--all"]);
             json(&source, 0, &format!("cache set jobs --shards {count}"));
             assert_eq!(shards(&source).len(), count);
         }

@@ -18,6 +18,7 @@ fn a_restored_application_keeps_its_revocations() {
     let folder = machine.path("backups");
     let revoked = machine.create_app("shop");
     revoked.write_all("saved");
+    machine.ok("files key create reader --read=shop");
     for line in ["app grant shop read topic/other", &format!("backup {folder}"), "app rotate shop"] {
         machine.ok(line);
     }

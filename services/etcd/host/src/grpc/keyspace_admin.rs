@@ -232,8 +232,8 @@ impl pb::keyspaces_server::Keyspaces for Service {
         &self,
         request: Request<pb::KeyspaceCreateRequest>,
     ) -> Result<Response<pb::KeyspaceCreateResponse>, Status> {
-        let (caller, pb::KeyspaceCreateRequest { name, settings, for_load }) = self.admit(request)?;
-        let keyspace = caller.create_keyspace(name, self::settings(settings)?, for_load).await?;
+        let (caller, pb::KeyspaceCreateRequest { name, settings, skip_revisions }) = self.admit(request)?;
+        let keyspace = caller.create_keyspace(name, self::settings(settings)?, !skip_revisions).await?;
         Ok(Response::new(pb::KeyspaceCreateResponse { keyspace: Some(keyspace) }))
     }
 

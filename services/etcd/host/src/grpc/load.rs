@@ -105,7 +105,7 @@ pub async fn begin(
     let principal = caller.principal()?.clone();
     caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;
     let first = caller.patiently(parts.message()).await??.unwrap_or_default();
-    let revisions = Revisions::new(first.keep_history, 0);
+    let revisions = Revisions::new(!first.skip_revisions, 0);
     let parts = futures_util::stream::iter([Ok(first)]).chain(parts).map_ok(|part| part.blob).boxed();
     Ok(spawn(caller.as_node(), principal, parts, IfWritten::Refuse, revisions))
 }

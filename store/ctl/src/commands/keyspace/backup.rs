@@ -152,7 +152,7 @@ fn restore(task: &Task<'_>, saved: pb::KeyspaceSettings, first: &pb::KeyspaceRes
             _ = task.session.call(&pb::KeyspaceCreateRequest {
                 name: task.name.into(),
                 settings: Some(loading),
-                for_load: true,
+                skip_revisions: false,
             })?
         }
         Some(settings) if settings == loading => {}

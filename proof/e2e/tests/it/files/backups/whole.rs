@@ -240,7 +240,8 @@ fn a_backup_under_load_is_restored_into_three_members_and_into_one() {
         let output = target.run(0, &["restore", text(&folder), "--keep-history"]);
         assert!(said(&output).contains("the same command goes on, as their root"), "{output:?}");
         for _ in 0..2 {
-            assert!(target.ok(&["restore", text(&folder), ROOT]).contains("4 keyspaces and 3 buckets"));
+            let restored = target.ok(&["restore", text(&folder), "--keep-history", ROOT]);
+            assert!(restored.contains("4 keyspaces and 3 buckets"));
         }
         assert_eq!(describe(&target), before);
         check_one_moment(target.s3(), least);
