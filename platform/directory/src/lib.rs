@@ -35,6 +35,7 @@ mod error;
 mod kind;
 mod layout;
 pub mod levels;
+mod lineage;
 mod members;
 mod pins;
 mod recalls;
@@ -59,6 +60,7 @@ pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
 pub use erasure::{CodedVolume, Erasure, ErasureChange, Position};
 pub use error::Error;
 pub use kind::{GroupKind, is_system_group};
+pub use lineage::{BLIND_REVISION_STEP, Lineage, LineageChange, revision_after_loss};
 pub use recovery::{Rebuild, Recovery};
 pub use shard_map::{MAX_CACHE_SHARDS, MigrationStep, SLOT_COUNT, ShardMap, SlotMigration, SlotRange};
 pub use sharding::{CacheOptions, CacheSpec, Sharding, ShardingChange};
@@ -87,6 +89,8 @@ pub struct Directory {
     store_id: Option<u64>,
     /// The cluster's default number of replicas, if it has been set.
     replicas: Option<u32>,
+    has_automatic_replicas: bool,
+    lineage: Lineage,
     has_closed_keyspaces: bool,
     has_open_keyspaces: bool,
     recovery: Recovery,
@@ -110,6 +114,8 @@ impl Default for Directory {
             nodes: BTreeMap::new(),
             store_id: None,
             replicas: None,
+            has_automatic_replicas: false,
+            lineage: Lineage::default(),
             has_closed_keyspaces: false,
             has_open_keyspaces: false,
             recovery: Recovery::default(),
@@ -171,6 +177,7 @@ impl Directory {
     /// Sets the cluster's default number of replicas; 0 restores the built-in default.
     pub fn set_default_replicas(&mut self, replicas: u32) {
         self.replicas = (replicas > 0).then_some(replicas);
+        self.has_automatic_replicas = false;
     }
 
     /// Returns the number of replicas that a group or volume should have, or `None` if it should have a
@@ -241,13 +248,12 @@ impl Directory {
                 self.create(GroupKind::Keyspace, name, settings, *write_quorum, founders(replicas, voters))?;
             }
             DirectoryChange::CreateAll { kind, write_quorum, groups } => {
-                for (name, replicas) in groups {
-                    let settings = &GroupSettings::default();
-                    self.create(*kind, name, settings, *write_quorum, founders(replicas, voters))?;
-                }
+                self.create_all(*kind, *write_quorum, groups, voters)?
             }
             DirectoryChange::Remove { id } => self.remove(*id)?,
             DirectoryChange::Sharding(change) => self.change_sharding(change, voters)?,
+            DirectoryChange::Lineage(change) => self.change_lineage(change),
+            DirectoryChange::AutomaticReplicas(replicas) => self.raise_replicas(*replicas),
             DirectoryChange::IdentifyStore { id } => self.identify_store(*id),
             DirectoryChange::DefaultReplicas(replicas) => self.set_default_replicas(*replicas),
             DirectoryChange::CloseKeyspaces(is_closed) => self.close_keyspaces(*is_closed),
@@ -275,7 +281,7 @@ impl Directory {
                 self.check_port(name, settings.port)?;
                 self.keyspaces.get_mut(name).ok_or(Error::NotFound)?.settings = *settings;
             }
-            DirectoryChange::Delete { name } => _ = self.keyspaces.remove(name).ok_or(Error::NotFound)?,
+            DirectoryChange::Delete { name } => self.remove_named(name)?,
             DirectoryChange::Place(placed) => self.place(placed, voters)?,
             DirectoryChange::Settle(placed) => self.settle(placed),
             DirectoryChange::SettleMoves(moves) => self.settle_moves(moves),
@@ -306,12 +312,17 @@ impl Directory {
         Ok(&mut self.keyspaces.values_mut().find(|entry| entry.id == id).ok_or(Error::NotFound)?.settings)
     }
 
+    fn remove_named(&mut self, name: &str) -> Result<(), Error> {
+        self.remove_entry(self.get(name).ok_or(Error::NotFound)?.id);
+        Ok(())
+    }
+
     fn remove(&mut self, id: u32) -> Result<(), Error> {
         if self.is_further_shard(id) || self.coded_volume(id).is_some() {
             return Err(Error::NotFound);
         }
         self.volumes.remove(&id);
-        self.keyspaces.retain(|_, group| group.id != id);
+        self.remove_entry(id);
         self.forget_removed_caches();
         Ok(())
     }
@@ -377,6 +388,18 @@ impl Directory {
         self.insert(kind.name(name), settings, write_quorum, founders)
     }
 
+    fn create_all(
+        &mut self,
+        kind: GroupKind,
+        write_quorum: u32,
+        groups: &[(String, Vec<u64>)],
+        voters: &[u64],
+    ) -> Result<(), Error> {
+        groups.iter().try_for_each(|(name, replicas)| {
+            self.create(kind, name, &GroupSettings::default(), write_quorum, founders(replicas, voters))
+        })
+    }
+
     fn insert(
         &mut self,
         name: String,
@@ -414,6 +437,7 @@ impl Directory {
             ..DirectoryEntry::default()
         };
         self.volumes.extend((GroupKind::of(&name) == GroupKind::Volume).then(|| (keyspace.id, name.clone())));
+        self.lineage.record_creation(&name, keyspace.id);
         self.keyspaces.insert(name, keyspace);
         Ok(())
     }
