@@ -111,7 +111,8 @@ test("of large records the newest is shown", async () => {
 
 test("a producer sees its topic, but no records, no other topic and no consumer group", async () => {
   await api.change("auth/role/add", { name: "producer" });
-  await api.change("auth/role/grant", { name: "producer", perm: { permType: "WRITE", key: btoa("kafka/topic/orders") } });
+  const acl = { permType: "WRITE", key: btoa("kafka/topic/orders"), range_end: btoa("acl:literal") };
+  await api.change("auth/role/grant", { name: "producer", perm: acl });
   for (const [name, role] of [["root", "root"], ["ann", "producer"]]) {
     await api.change("auth/user/add", { name, password: "p" });
     await api.change("auth/user/grant", { user: name, role });

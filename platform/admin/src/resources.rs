@@ -69,6 +69,20 @@ pub trait Resources: Sync {
         application: &str,
     ) -> Result<Vec<pb::ResourceUsage>, Status>;
 
+    /// Lists, as `KIND/NAME`, what else an application of this name would own. It counts towards no quota.
+    async fn unmeasured(&self, _cluster: &Arc<Cluster>, _application: &str) -> Result<Vec<String>, Status> {
+        Ok(Vec::new())
+    }
+
+    /// Deletes for good what an application has taken to the trash besides its items.
+    async fn purge_unmeasured(
+        &self,
+        _cluster: &Arc<Cluster>,
+        _application: &Application,
+    ) -> Result<(), Status> {
+        Ok(())
+    }
+
     /// Creates what every application begins with, unless it exists.
     async fn create(
         &self,

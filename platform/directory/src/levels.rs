@@ -148,6 +148,12 @@ pub const BROKER_SETTINGS: u32 = 7;
 /// Topics can be in the trash, and count towards the quotas of applications.
 pub const TOPIC_TRASH: u32 = 7;
 
+/// A role's rights to topics are its ACLs alone, and its permissions count only for keys.
+pub const KAFKA_ACLS: u32 = 8;
+
+/// Shards date their losses, keep producers for the full time, and move consumer groups to the trash.
+pub const SHARD_LOSSES: u32 = 8;
+
 /// The fields of hashes can expire.
 pub const FIELD_EXPIRY: u32 = 7;
 

@@ -303,6 +303,7 @@ impl Command {
             | Command::Member(MemberChange::Join { .. })
             | Command::Events(_) => 7,
             Command::Auth(change) if change.needs_level_7() => 7,
+            Command::Auth(change) if change.grants_acl() => crate::levels::KAFKA_ACLS,
             _ => 3,
         }
     }

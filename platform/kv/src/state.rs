@@ -244,6 +244,9 @@ impl<S: Storage> State<S> {
                 }
                 self.meta.level = self.meta.level.max(*level);
                 self.begin_generations();
+                if self.has_separate_acls() {
+                    Arc::make_mut(&mut self.meta.auth).convert_to_acls();
+                }
                 Ok(Outcome::Level)
             }
             Command::Load(load) => self.load(load),
@@ -286,12 +289,22 @@ impl<S: Storage> State<S> {
         if *change == AuthChange::Disable {
             self.check_no_applications()?;
         }
-        Arc::make_mut(&mut self.meta.auth).change(change)?;
+        match change {
+            AuthChange::RoleGrantPermission { role, permission } if self.has_separate_acls() => {
+                Arc::make_mut(&mut self.meta.auth).grant_separately(role, permission)?
+            }
+            _ => Arc::make_mut(&mut self.meta.auth).change(change)?,
+        }
         // A mere login adds verifiers, and must not end a restore.
         if !matches!(change, AuthChange::UserAddVerifiers { .. }) {
             self.discard_load();
         }
         Ok(Outcome::Auth)
+    }
+
+    /// Only the first group has members, and only its users are Kafka's.
+    fn has_separate_acls(&self) -> bool {
+        self.meta.level >= levels::KAFKA_ACLS && !self.meta.members.is_empty()
     }
 
     fn change_keyspaces(&mut self, change: &DirectoryChange) -> Result<Outcome, Error> {

@@ -135,6 +135,18 @@ impl Testbed {
         self.operate(&format!("role grant-permission {USER} readwrite {prefix} --prefix")).map(drop)
     }
 
+    /// Like `grant`, for Kafka's resources, such as `topic/NAME`. Release 0.5 has no command for ACLs, and
+    /// takes a permission for keys instead.
+    pub fn grant_acl(&self, prefix: &str) -> Result<()> {
+        let line = format!("role grant-acl {USER} readwrite {prefix}*");
+        match self.ask(&line) {
+            Err(error) if error.to_string().contains("unrecognized subcommand") => {
+                self.grant(&format!("kafka/{prefix}"))
+            }
+            _ => self.operate(&line).map(drop),
+        }
+    }
+
     /// Returns the TLS settings of a client that offers these application protocols.
     pub fn tls(&self, protocols: &'static [&'static str]) -> quorate_tls::Client {
         self.tls_of("client", protocols)

@@ -86,7 +86,11 @@ pub async fn occupants(
     name: &str,
 ) -> Result<Vec<String>, Status> {
     let owned = upkeep::usage(cluster, registry, name).await?.into_iter().filter(|it| !it.trashed);
-    Ok(owned.map(|it| format!("{}/{}", it.kind, it.name)).collect())
+    let mut names = Vec::from_iter(owned.map(|it| format!("{}/{}", it.kind, it.name)));
+    for resources in registry.resources() {
+        names.extend(resources.unmeasured(cluster, name).await?);
+    }
+    Ok(names)
 }
 
 /// Checks that an application can be recorded, and would own nothing but what `may_own` allows. Returns true
@@ -304,7 +308,8 @@ impl pb::applications_server::Applications for Applications {
             caller.cluster(),
             caller.gate().registry(),
             &saved,
-            |it| request.parts.contains(it),
+            // The offsets of its consumer groups come back with the topics, also those of others.
+            |it| request.parts.contains(it) || it.starts_with("group/"),
             remedy,
         )
         .await?;

@@ -72,7 +72,12 @@ impl Entry {
         }
     }
 
-    async fn purge(&self, cluster: &Arc<Cluster>, is_forced: bool) -> Result<(), Status> {
+    async fn purge(
+        &self,
+        cluster: &Arc<Cluster>,
+        registry: &Registry,
+        is_forced: bool,
+    ) -> Result<(), Status> {
         let (Item { id, deletion, .. }, parts) = match self {
             Entry::Resource((resources, item)) => return resources.purge(cluster, item, is_forced).await,
             Entry::Application(.., Phase::Restoring) => {
@@ -86,6 +91,11 @@ impl Entry {
         upkeep::edit(cluster, *id, Edit::Expire { deleted_ms: deletion.deleted_ms }).await?;
         for (resources, item) in parts {
             unless_gone(resources.purge(cluster, item, is_forced).await)?;
+        }
+        if let Some(application) = users(cluster)?.applications().get(*id) {
+            for resources in registry.resources() {
+                resources.purge_unmeasured(cluster, application).await?;
+            }
         }
         unless_gone(upkeep::change(cluster, ApplicationChange::Remove { id: *id }).await)
     }
@@ -236,7 +246,7 @@ pub async fn purge_expired(cluster: &Arc<Cluster>, registry: &Registry) -> Resul
     let mut result = Ok(());
     for entry in expired {
         let pb::TrashItem { kind, name, .. } = entry.describe();
-        match entry.purge(cluster, false).await {
+        match entry.purge(cluster, registry, false).await {
             Ok(()) => cluster.node.events.note("trash expired", &format!("{kind}/{name}")),
             failed => result = result.and(unless_gone(failed)),
         }
@@ -271,7 +281,7 @@ impl pb::trash_server::Trash for Trash {
         let (caller, request) = self.0.admit(request)?;
         run(&caller, |cluster, registry| async move {
             let entry = find(&cluster, registry, (&request.kind, &request.name, request.id)).await?;
-            entry.purge(&cluster, is_forced).await
+            entry.purge(&cluster, registry, is_forced).await
         })
         .await?;
         Ok(Response::new(pb::TrashPurgeResponse {}))

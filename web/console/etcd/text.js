@@ -156,7 +156,7 @@ export const en = {
     extent: "Applies to",
     extents: { prefix: "keys with this prefix", key: "this key", all: "all keys" },
     needsKey: "Either enter a key, or choose “all keys”.",
-    topics: "Permissions for kafka/topic/NAME, or for all keys, also apply to topics.",
+    topics: "Permissions apply to keys. Rights to topics come from quorate role grant-acl.",
     /** @param {string} name */
     sureDelete: (name) => `Delete the role ${name}? Its users lose its permissions.`,
   },
@@ -300,7 +300,7 @@ export const zh = {
     extent: "适用范围",
     extents: { prefix: "以此为前缀的键", key: "仅此键", all: "所有键" },
     needsKey: "请输入键或选择“所有键”，二者只能选一。",
-    topics: "对 kafka/topic/NAME 或所有键的权限同样适用于主题。",
+    topics: "权限只适用于键。主题的权限由 quorate role grant-acl 授予。",
     sureDelete: (name) => `删除角色 ${name}？它的用户将失去相应权限。`,
   },
 };

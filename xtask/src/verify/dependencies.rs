@@ -31,6 +31,7 @@ const PURE: [&str; 33] = [
     "erasure",
     "volumes",
     "consumers",
+    "kafka-settings",
     "streams",
     "resp",
     "table",

@@ -1033,7 +1033,7 @@ pub struct SavedSettings {
 pub struct SavedGroup {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    #[prost(oneof = "saved_group::Kind", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "saved_group::Kind", tags = "2, 3, 4, 5, 6, 20")]
     pub kind: ::core::option::Option<saved_group::Kind>,
 }
 /// Nested message and enum types in `SavedGroup`.
@@ -1050,8 +1050,13 @@ pub mod saved_group {
         Cache(super::CacheSettings),
         #[prost(message, tag = "6")]
         VirtualHost(super::VirtualHostSettings),
+        #[prost(message, tag = "20")]
+        ConsumerGroups(super::SavedConsumerGroups),
     }
 }
+/// The consumer groups of an application. Its file has their settings, and their offsets in the topics of others.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedConsumerGroups {}
 /// A bucket's settings in the directory.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedBucket {
@@ -1443,6 +1448,8 @@ pub mod topic_restore_request {
         Finish = 2,
         /// Precedes all topics. Sets the broker settings in `saved`, unless they are set or the cluster has topics.
         BrokerSettings = 3,
+        /// Sets those `offsets` that are not set, if the topic has the id in `saved` or is a copy. Otherwise `finished` is false.
+        GroupOffsets = 20,
     }
     impl Step {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -1455,6 +1462,7 @@ pub mod topic_restore_request {
                 Self::Offsets => "OFFSETS",
                 Self::Finish => "FINISH",
                 Self::BrokerSettings => "BROKER_SETTINGS",
+                Self::GroupOffsets => "GROUP_OFFSETS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1464,6 +1472,7 @@ pub mod topic_restore_request {
                 "OFFSETS" => Some(Self::Offsets),
                 "FINISH" => Some(Self::Finish),
                 "BROKER_SETTINGS" => Some(Self::BrokerSettings),
+                "GROUP_OFFSETS" => Some(Self::GroupOffsets),
                 _ => None,
             }
         }

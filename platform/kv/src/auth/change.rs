@@ -76,7 +76,7 @@ pub enum AuthChange {
         password: Secret,
     },
     /// Makes all these changes of users and roles or none, provided that the auth revision is still
-    /// `revision`. Batches cannot be nested. Only a batch can grant an ACL. Requires level 7.
+    /// `revision`. Batches cannot be nested. Below level 8, only a batch can grant an ACL. Requires level 7.
     Batch {
         revision: u64,
         changes: Vec<AuthChange>,
@@ -93,6 +93,10 @@ impl AuthChange {
             | AuthChange::UserChangePassword { password, .. } => !password.verifiers().is_empty(),
             _ => false,
         }
+    }
+
+    pub(crate) fn grants_acl(&self) -> bool {
+        matches!(self, AuthChange::RoleGrantPermission { permission, .. } if permission.range.is_acl())
     }
 
     /// Returns true if anyone may send this command, without any permission.
@@ -199,7 +203,7 @@ impl Auth {
         self.users.get_mut(name).map(Arc::make_mut).ok_or(Error::UserNotFound)
     }
 
-    fn role_mut(&mut self, name: &str) -> Result<&mut Vec<Permission>, Error> {
+    pub(super) fn role_mut(&mut self, name: &str) -> Result<&mut Vec<Permission>, Error> {
         self.roles.get_mut(name).map(Arc::make_mut).ok_or(Error::RoleNotFound)
     }
 
@@ -286,7 +290,7 @@ impl Auth {
         Ok(())
     }
 
-    fn grant_permission(&mut self, role: &str, permission: &Permission) -> Result<(), Error> {
+    pub(super) fn grant_permission(&mut self, role: &str, permission: &Permission) -> Result<(), Error> {
         let range = &permission.range;
         if range.key.is_empty() || Span::from(range).is_empty() {
             return Err(Error::InvalidAuthManagement);
@@ -296,7 +300,7 @@ impl Auth {
         Ok(())
     }
 
-    fn insert_permission(&mut self, role: &str, permission: &Permission) -> Result<(), Error> {
+    pub(super) fn insert_permission(&mut self, role: &str, permission: &Permission) -> Result<(), Error> {
         let range = &permission.range;
         let permissions = self.role_mut(role)?;
         match permissions.binary_search_by(|granted| granted.range.cmp(range)) {

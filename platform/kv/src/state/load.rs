@@ -71,7 +71,11 @@ impl<S: Storage> State<S> {
     /// Returns the users that this store has after loading a snapshot with the users `loaded`. A cluster of
     /// `quorate init` keeps its own `root`.
     pub fn auth_after_load(&self, loaded: &Auth) -> Auth {
-        self.meta.auth.after_load(loaded, self.is_initialized())
+        let mut auth = self.meta.auth.after_load(loaded, self.is_initialized());
+        if self.has_separate_acls() {
+            auth.convert_to_acls();
+        }
+        auth
     }
 
     fn load_records(&mut self, after: Revision, records: &[(Revision, Record)]) -> Result<(), Error> {

@@ -1,5 +1,6 @@
 //! All integration tests of the crate in one program, which is quicker to build than one per file.
 
+mod acls;
 mod applications;
 mod auth;
 mod batch;

@@ -40,7 +40,7 @@ pub struct Topic {
 
 impl Topic {
     pub fn create(testbed: &Testbed, name: &'static str, routing: Routing) -> Result<Topic> {
-        testbed.grant(&format!("kafka/topic/{name}"))?;
+        testbed.grant_acl(&format!("topic/{name}"))?;
         testbed.operate(&format!("topic create {name} --partitions {PARTITIONS}"))?;
         let shown = testbed.operate(&format!("topic show {name}"))?;
         let shards = list(&shown["partitions"]).map(|row| format!("shard {}", row["shard"])).collect();

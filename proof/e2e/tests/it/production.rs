@@ -10,6 +10,7 @@ mod creation;
 mod enrollment;
 mod events;
 mod grants;
+mod groups;
 mod isolation;
 mod kafka_security;
 mod machine;

@@ -3,6 +3,7 @@
 //! Creating the shards is the most expensive step, so each test makes several checks on one cluster. The
 //! tests run only under Raft, to save time: a kind of group does not depend on the consensus protocol.
 
+mod acls;
 mod backups;
 mod busy_backups;
 mod commands;
@@ -11,6 +12,7 @@ mod durability;
 mod follow;
 mod growth;
 mod limits;
+mod losses;
 mod members;
 mod operation;
 mod oracle;
@@ -30,6 +32,9 @@ use serde_json::Value;
 
 use self::client::Client;
 use crate::common;
+
+/// After a loss, partitions continue above this offset.
+const AFTER_LOSS: i64 = 1 << 51;
 
 /// Returns the setup of a cluster whose members all have a Kafka port.
 fn setup(members: usize) -> Setup {

@@ -98,8 +98,14 @@ pub fn read(database: &mut Database) -> Result<Auth, SnapshotError> {
         users.insert(str::from_utf8(name).ok()?.into(), self::user(user, revision, &roles));
         Some(())
     })?;
-    Auth::from_parts(is_enabled, revision, users, roles)
-        .ok_or_else(|| database.damaged("authentication is on, but the user root lacks the role root"))
+    let mut auth = Auth::from_parts(is_enabled, revision, users, roles)
+        .ok_or_else(|| database.damaged("authentication is on, but the user root lacks the role root"))?;
+    // Only etcd lists its members, and none of its permissions was meant for topics.
+    database.visit_named("members", "a member is malformed", &mut |_, _| {
+        auth.mark_as_keys_only();
+        Some(())
+    })?;
+    Ok(auth)
 }
 
 /// Converts a user. etcd does not store the auth revision at which the password was set. So the latest auth

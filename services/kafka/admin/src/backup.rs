@@ -182,13 +182,20 @@ pub async fn restore(
     let topic = match step {
         Step::Begin => {
             let catalog = streams.catalog().await.map_err(status_of)?;
-            let topic = new_topic(name, &saved.unwrap_or_default(), &catalog)?;
+            let mut topic = new_topic(name, &saved.unwrap_or_default(), &catalog)?;
+            // The client warns of what is lowered.
+            topic.settings.lower_promises(streams.replication_factor());
             streams.begin_restore(topic, origin).await.map_err(status_of)?
         }
         Step::BrokerSettings => {
             let others = groups::restore(&streams, saved.unwrap_or_default().settings).await?;
             settings::restore(&streams, others).await?;
             None
+        }
+        Step::GroupOffsets => {
+            let finished =
+                groups::restore_offsets(&streams, &name, &saved.unwrap_or_default().id, offsets).await?;
+            return Ok(pb::TopicRestoreResponse { finished, ends: Vec::new() });
         }
         Step::Offsets | Step::Finish => target(&streams, &name, &origin).await?,
     };
@@ -204,7 +211,7 @@ pub async fn restore(
             let offsets = offsets.into_iter().map(|it| group_offset(&topic, it)).collect::<Result<_, _>>()?;
             streams.import_offsets(&topic, offsets).await.map_err(status_of)?;
         }
-        Step::BrokerSettings => {}
+        Step::BrokerSettings | Step::GroupOffsets => {}
         Step::Finish => streams.finish_restore(&topic).await.map_err(status_of)?,
     }
     Ok(response)

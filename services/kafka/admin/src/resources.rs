@@ -1,4 +1,4 @@
-//! An application's topics, and the topics in the trash.
+//! An application's topics, consumer groups and transactional ids, and the topics in the trash.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use quorate_kafka_host::KafkaService;
 use quorate_kv::Deletion;
 use quorate_kv::application::{Application, Phase, Resource};
 use quorate_node::Cluster;
-use quorate_streams::{Catalog, Error, Streams, TopicId};
+use quorate_streams::{Catalog, Disposal, Error, Streams, TopicId};
 use tonic::{Status, async_trait};
 
 use crate::topics::{bounds, partitions, status_of};
@@ -68,6 +68,21 @@ impl Resources for Topics {
         Ok(usage.collect())
     }
 
+    async fn unmeasured(&self, cluster: &Arc<Cluster>, application: &str) -> Result<Vec<String>, Status> {
+        // The consumers of a deleted application stay members until their sessions time out.
+        let is_in_trash = users(cluster)?.applications().all().any(|it| it.name == application);
+        let names = streams(cluster)?.owned_names(application, !is_in_trash).await.map_err(status_of)?;
+        Ok(names.iter().map(|(resource, name)| format!("{}/{name}", resource.noun())).collect())
+    }
+
+    async fn purge_unmeasured(
+        &self,
+        cluster: &Arc<Cluster>,
+        application: &Application,
+    ) -> Result<(), Status> {
+        streams(cluster)?.move_owned(application, Disposal::Purge).await.map_err(status_of)
+    }
+
     /// An application creates its topics itself.
     async fn create(&self, _: &Arc<Cluster>, _: &pb::ApplicationCreateRequest) -> Result<(), Status> {
         Ok(())
@@ -89,8 +104,11 @@ impl Resources for Topics {
         if let Some(deletion) = application.deletion() {
             let owned = catalog.topics().filter(|topic| application.owns(Resource::Topic, &topic.name));
             let ids = Vec::from_iter(owned.map(|topic| topic.id));
-            return streams.trash_topics(&catalog, &ids, deletion).await.map_err(status_of);
+            streams.trash_topics(&catalog, &ids, deletion).await.map_err(status_of)?;
+            streams.end_transactions_of(application).await.map_err(status_of)?;
+            return streams.move_owned(application, Disposal::Trash).await.map_err(status_of);
         }
+        streams.move_owned(application, Disposal::Restore).await.map_err(status_of)?;
         let replaced = Some(trash::deletion(cluster).await?);
         let mut parts = items(&catalog);
         parts.retain(|item| item.deletion.application == application.id);

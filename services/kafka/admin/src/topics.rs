@@ -167,6 +167,10 @@ impl<'s> Call<'s> {
         if right == Right::Produce && catalog.is_followed(topic.id) {
             return Err(status_of(Error::TopicIsFollowed));
         }
+        if right == Right::Produce {
+            let checked = topic.settings.check_in_sync(self.streams.replication_factor());
+            checked.map_err(|why| Status::failed_precondition(format!("quorate: {why}")))?;
+        }
         Ok(topic)
     }
 

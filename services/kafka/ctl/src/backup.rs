@@ -1,10 +1,11 @@
 //! Topics in backups. A topic spans several shards, so the catalog lists the topics, and not `BackupPlan`.
 
+mod groups;
 mod restore;
 mod save;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::saved_group::Kind as Saved;
@@ -14,13 +15,16 @@ use quorate_cli::hex;
 use quorate_client::ClientError;
 use tonic::Code;
 
-#[derive(Default)]
+pub use groups::GroupBackup;
+
+/// Its clones share the state of a run.
+#[derive(Clone, Default)]
 pub struct TopicBackup {
-    catalog: OnceLock<Catalog>,
+    catalog: Arc<OnceLock<Catalog>>,
     /// The shards that this backup run skips, because they have no majority.
-    lost_shards: Mutex<BTreeSet<u32>>,
+    lost_shards: Arc<Mutex<BTreeSet<u32>>>,
     /// The committed offsets of all topics. They are read before the first topic is saved.
-    offsets: OnceLock<save::Offsets>,
+    offsets: Arc<OnceLock<save::Offsets>>,
 }
 
 #[derive(Default)]
@@ -28,6 +32,8 @@ struct Catalog {
     /// The number of shards, which hold topics and consumer groups.
     shards: u32,
     topics: Vec<pb::SavedTopic>,
+    /// The names of `topics`.
+    names: Vec<String>,
     broker_settings: Vec<pb::SavedTopicSetting>,
 }
 
@@ -69,6 +75,7 @@ impl Kind for TopicBackup {
                     shards,
                     broker_settings,
                     topics: topics.iter().map(topic_of).collect(),
+                    names: topics.iter().map(|it| it.name.clone()).collect(),
                 });
                 Ok(topics.into_iter().map(entry).collect())
             }

@@ -15,7 +15,7 @@ mod read;
 mod show;
 mod write;
 
-pub use backup::TopicBackup;
+pub use backup::{GroupBackup, TopicBackup};
 pub use lost::lost_records;
 
 /// Administer the topics of Kafka's clients, and read and write their records

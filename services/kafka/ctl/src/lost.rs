@@ -13,9 +13,9 @@ use super::numbered;
 ///
 /// Partitions and consumer groups are spread over the shards. A shard has no replica
 /// left when all its members have been removed by `quorate recover` or --force-new-cluster. Until it is
-/// reset, its partitions are unavailable, and no move of volumes can finish. Stop producers and consumers
-/// first. The offsets that groups have committed in these partitions are set to 0. Without --apply, this only
-/// prints the plan.
+/// reset, its partitions are unavailable, and no move of volumes can finish. The offsets that groups have
+/// committed in these partitions are set to 0, and new records get higher offsets than the lost ones. Without
+/// --apply, this only prints the plan.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct ResetLost {
     /// Carry out the plan. This cannot be undone
@@ -37,10 +37,9 @@ impl ResetLost {
             (true, false) => {
                 eprintln!("Nothing has changed. To carry this out, repeat the command with --apply.")
             }
-            (true, true) => eprintln!(
-                "Reset. The offsets that groups had committed in these partitions are now 0. A consumer that was \
-                 still running may commit its old offset again: stop it, and see `quorate topic rewind`."
-            ),
+            (true, true) => {
+                eprintln!("Reset. The offsets that groups had committed in these partitions are now 0.")
+            }
         }
         Ok(())
     }
@@ -55,7 +54,7 @@ fn sentences(plan: &pb::ShardsResetResponse) -> Vec<String> {
     }
     let topic = |topic: &pb::ResetTopic| {
         let partitions = numbered("partition", &topic.partitions);
-        format!("Loses its records, and begins again at offset 0: topic {}, {partitions}", topic.name)
+        format!("Loses its records, and continues at a higher offset: topic {}, {partitions}", topic.name)
     };
     let mut lines = vec![format!("No replica is left of {}", numbered("shard", &plan.shards))];
     lines.extend(plan.topics.iter().map(topic));

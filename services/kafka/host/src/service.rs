@@ -212,11 +212,8 @@ impl Service for KafkaService {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let auth = self.cluster.users().filter(|auth| auth.is_enabled() && self.streams.has_shards());
         let catalog = self.streams.known_catalog().unwrap_or_default();
-        let mut warnings = crate::warnings::of_topics(&catalog, self.streams.replication_factor());
-        warnings.extend(auth.and_then(|auth| quorate_kafka::warn_of_shared_rights(&auth)));
-        warnings
+        crate::warnings::of_topics(&catalog, self.streams.replication_factor())
     }
 
     fn metrics(&self) -> Vec<Family> {

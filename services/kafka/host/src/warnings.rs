@@ -1,9 +1,10 @@
 //! What the status says of topics whose settings or names mislead, and of followed topics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use quorate_streams::Catalog;
-use quorate_streams::settings::is_internal_topic;
+use quorate_streams::is_internal_topic;
+use quorate_streams::{Catalog, Topic};
 
 /// The maximum number of topics that one warning names.
 const MAX_NAMED: usize = 5;
@@ -35,16 +36,29 @@ pub fn of_topics(catalog: &Catalog, replicas: u32) -> Vec<String> {
         named.extend((count > MAX_NAMED).then(|| format!("and {} more", count - MAX_NAMED)));
         format!("The topic setting {name} cannot hold: {}. See `quorate topic set`.", named.join("; "))
     }));
+    warnings.extend(of_closed(catalog, replicas));
     warnings.extend(of_followed(catalog));
     warnings
 }
 
-fn of_followed(catalog: &Catalog) -> Option<String> {
-    let mut followed = catalog.topics().filter(|it| catalog.is_followed(it.id));
-    let mut named = Vec::from_iter(followed.by_ref().take(MAX_NAMED).map(|it| it.name.clone()));
-    let more = followed.count();
+/// Lists the first topics by name. Returns `None` if there is none.
+fn names<'a>(mut topics: impl Iterator<Item = &'a Arc<Topic>>) -> Option<String> {
+    let mut named = Vec::from_iter(topics.by_ref().take(MAX_NAMED).map(|it| it.name.clone()));
+    let more = topics.count();
     named.extend((more > 0).then(|| format!("and {more} more")));
-    let names = named.join(", ");
+    (!named.is_empty()).then(|| named.join(", "))
+}
+
+fn of_closed(catalog: &Catalog, replicas: u32) -> Option<String> {
+    let names = names(catalog.topics().filter(|it| it.settings.check_in_sync(replicas).is_err()))?;
+    let remedy = "Lower it with `quorate topic set`.";
+    Some(format!(
+        "These topics take no records, because min.insync.replicas exceeds a majority: {names}. {remedy}"
+    ))
+}
+
+fn of_followed(catalog: &Catalog) -> Option<String> {
+    let names = names(catalog.topics().filter(|it| catalog.is_followed(it.id)))?;
     let effect = "They take no producers and have no retention until `quorate topic follow --switch`.";
-    (!names.is_empty()).then(|| format!("These topics follow another cluster: {names}. {effect}"))
+    Some(format!("These topics follow another cluster: {names}. {effect}"))
 }

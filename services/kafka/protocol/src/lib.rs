@@ -39,5 +39,5 @@ pub mod wire;
 
 pub use code::{Code, Refusal};
 pub use connection::{MAX_REQUEST_BYTES, Peer};
-pub use rights::{Right, Users, warn_of_shared_rights};
+pub use rights::{Right, Users};
 pub use service::{CallCounts, Options, Service};

@@ -1,6 +1,6 @@
 //! Checks Kafka's clients against the users of the cluster.
 //!
-//! A user's right is a permission or an ACL for a key of the default keyspace. The keys need not exist. An
+//! A user's right is an ACL of one of its roles. An
 //! application's right is its [privilege](quorate_kv::application) on the topic, group or transactional id.
 //!
 //! Rights are looked up for each request, so a change holds on open connections as soon as this member has
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_budget::Tenants;
 use quorate_kv::application::{Application, Privilege, Resource};
-use quorate_kv::{Auth, AuthChange, KeyRange, PermissionKind, Principal};
+use quorate_kv::{Auth, AuthChange, PermissionKind, Principal};
 use quorate_streams::Task;
 
 /// The users of the cluster, as this member knows them.
@@ -51,23 +51,23 @@ pub trait Users: Send + Sync {
 /// What a caller wants to do with a topic, a consumer group or a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
-    /// Consume a topic. Requires read permission on the key `kafka/topic/NAME`.
+    /// Consume a topic. Requires the ACL to read `topic/NAME`.
     Consume,
-    /// Produce to a topic. Requires write permission on the key `kafka/topic/NAME`.
+    /// Produce to a topic. Requires the ACL to write `topic/NAME`.
     Produce,
-    /// Change, trim or delete a topic. Requires write permission on the key `kafka/admin/NAME`.
+    /// Change, trim or delete a topic. Requires the ACL to write `admin/NAME`.
     Manage,
-    /// See that a topic exists, with its offsets and settings. Requires any permission on one of these keys.
+    /// See that a topic exists, with its offsets and settings. Requires any ACL for one of these two.
     Describe,
-    /// Do anything with a consumer group. Requires write permission on the key `kafka/group/NAME`.
+    /// Do anything with a consumer group. Requires the ACL to write `group/NAME`.
     Group,
-    /// Do anything with a transactional id. Requires write permission on the key `kafka/transaction/NAME`.
+    /// Do anything with a transactional id. Requires the ACL to write `transaction/NAME`.
     Transaction,
     /// Create a topic. A user requires `Produce` or `Manage`, and an application `Manage`.
     Create,
-    /// See a consumer group, with its members, offsets and settings. Requires any permission on its key.
+    /// See a consumer group, with its members, offsets and settings. Requires any ACL for it.
     DescribeGroup,
-    /// See a transactional id. Requires any permission on its key.
+    /// See a transactional id. Requires any ACL for it.
     DescribeTransaction,
 }
 
@@ -87,44 +87,30 @@ impl Right {
 
     /// Returns true if the principal has this right for the topic, consumer group or transactional id `name`.
     pub fn is_granted(self, auth: &Auth, principal: &Principal, name: &str) -> bool {
-        let Ok(access) = auth.access(principal) else { return false };
+        if auth.access(principal).is_err() {
+            return false;
+        }
         if let Some(application) = auth.application_of(principal) {
             let (resource, least) = self.privilege();
             return application.privilege(resource, name) >= Some(least);
         }
-        let key = |folder: &str| KeyRange::single(format!("kafka/{folder}/{name}"));
-        let has_acl = |kind, key: &KeyRange| auth.has_acl(principal, kind, &key.key);
-        let reads = |key: &KeyRange| access.read(key).is_ok() || has_acl(PermissionKind::Read, key);
-        let writes = |key: &KeyRange| access.write(key).is_ok() || has_acl(PermissionKind::Write, key);
-        let has_any = |key: KeyRange| reads(&key) || writes(&key);
+        let has_acl =
+            |kind, folder: &str| auth.has_acl(principal, kind, format!("kafka/{folder}/{name}").as_bytes());
+        let writes = |folder| has_acl(PermissionKind::Write, folder);
+        let has_any = |folder| has_acl(PermissionKind::Read, folder) || writes(folder);
         match self {
-            _ if !auth.is_enabled() => true,
-            Right::Consume => reads(&key("topic")),
-            Right::Produce => writes(&key("topic")),
-            Right::Manage => writes(&key("admin")),
-            Right::Group => writes(&key("group")),
-            Right::Transaction => writes(&key("transaction")),
-            Right::Create => writes(&key("topic")) || writes(&key("admin")),
-            Right::Describe => has_any(key("topic")) || has_any(key("admin")),
-            Right::DescribeGroup => has_any(key("group")),
-            Right::DescribeTransaction => has_any(key("transaction")),
+            _ if auth.check_root(principal).is_ok() => true,
+            Right::Consume => has_acl(PermissionKind::Read, "topic"),
+            Right::Produce => writes("topic"),
+            Right::Manage => writes("admin"),
+            Right::Group => writes("group"),
+            Right::Transaction => writes("transaction"),
+            Right::Create => writes("topic") || writes("admin"),
+            Right::Describe => has_any("topic") || has_any("admin"),
+            Right::DescribeGroup => has_any("group"),
+            Right::DescribeTransaction => has_any("transaction"),
         }
     }
-}
-
-/// Returns a warning if roles have permissions that are rights to both keys and topics.
-pub fn warn_of_shared_rights(auth: &Auth) -> Option<String> {
-    const MAX_NAMED: usize = 10;
-    let reaches_topics = |KeyRange { key, end }: &KeyRange| {
-        key.starts_with(b"kafka/") || key[..] < b"kafka/"[..] && (end[..] == [0] || end[..] > b"kafka/"[..])
-    };
-    let roles = auth.roles().filter(|(name, all)| {
-        *name != quorate_kv::ROOT && all.iter().any(|it| !it.range.is_acl() && reaches_topics(&it.range))
-    });
-    let names = Vec::from_iter(roles.map(|(name, _)| name).take(MAX_NAMED)).join(", ");
-    let remedy = "An application of `quorate app` has separate rights to each.";
-    (!names.is_empty())
-        .then(|| format!("These roles have permissions that reach both keys and topics: {names}. {remedy}"))
 }
 
 /// The user as whom a connection has authenticated.

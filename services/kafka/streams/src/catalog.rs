@@ -388,13 +388,15 @@ impl Decode for Catalog {
     }
 }
 
+pub(crate) const IDS_PER_MS: u64 = 1_024;
+
 /// Returns the next id of a topic or of a producer, and advances `next` past it.
 ///
 /// Ids grow with the cluster's time, by 1,024 for each millisecond. A plain counter would go back when a
 /// recovery loses the catalog's last writes. A new topic would then get the records of an older one, and a
 /// new producer's batches would be dropped as duplicates of an older producer's.
 pub(crate) fn allocate_id(next: &mut u64, time_ms: u64) -> u64 {
-    let id = (*next).max(time_ms.saturating_mul(1024)).min(i64::MAX as u64 - 1);
+    let id = (*next).max(time_ms.saturating_mul(IDS_PER_MS)).min(i64::MAX as u64 - 1);
     *next = id + 1;
     id
 }

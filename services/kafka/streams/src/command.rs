@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_consumers::{Changes, GroupSetting};
-use quorate_kv::levels::{ADDED_SHARDS, RECORD_COUNTS, TOPIC_FOLLOWING};
+use quorate_kv::levels::{ADDED_SHARDS, RECORD_COUNTS, SHARD_LOSSES, TOPIC_FOLLOWING};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 use quorate_volumes::Blob;
@@ -88,6 +88,25 @@ pub struct Unsubscribed {
     pub topic_name: String,
 }
 
+/// What becomes of the consumer groups and transactional ids of an application. The variants are in the order
+/// in which they can follow each other within one generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Disposal {
+    Restore,
+    Trash,
+    Purge,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnerMove {
+    /// The id and the name of the application.
+    pub id: u64,
+    pub name: String,
+    /// The application's generation. A move is ignored unless it is later than all before it.
+    pub generation: u64,
+    pub disposal: Disposal,
+}
+
 /// A command for a shard or the catalog. If it has a list, each item succeeds or fails independently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
@@ -164,6 +183,11 @@ pub enum Command {
     Fence(Vec<Fence>),
     /// Like `Catalog`, but refuses a change that would exceed the quota beside it.
     CatalogWithQuotas(Vec<(CatalogChange, Option<PartitionQuota>)>),
+    /// Switches the shard to the rules of [`SHARD_LOSSES`], and dates a loss that has no time yet.
+    /// `may_replace` says that a shard without any records or limits has taken the place of a lost one.
+    Upgrade { may_replace: bool },
+    /// Moves what an application owns in the shard into or out of the trash.
+    MoveOwned(OwnerMove),
 }
 
 /// Where a batch is, after it was appended or recognized as a duplicate.
@@ -211,6 +235,7 @@ impl Command {
             }
             Command::SetLimits(_) => level >= LIMITS_LEVEL,
             Command::Trash(_) | Command::Fence(_) | Command::CatalogWithQuotas(_) => level >= TRASH_LEVEL,
+            Command::Upgrade { .. } | Command::MoveOwned(_) => level >= SHARD_LOSSES,
             _ => true,
         }
     }
@@ -220,7 +245,7 @@ impl Command {
     pub fn needs_time(&self) -> bool {
         match self {
             Command::Append(appends) => !appends.is_empty(),
-            Command::Copy(_) | Command::EndCopies(_) => true,
+            Command::Copy(_) | Command::EndCopies(_) | Command::Upgrade { .. } => true,
             Command::Import(_) | Command::Trash(_) | Command::CatalogWithQuotas(_) => true,
             Command::Catalog(_)
             | Command::NewProducer
@@ -302,7 +327,11 @@ layout!(enum Command "shard: unknown command" {
     91 => CopyOffsets { group, offsets },
     92 => EndCopies(topic),
     93 => ReplaceCounted { replacement, records },
+    100 => Upgrade { may_replace },
+    101 => MoveOwned(step),
 });
+layout!(struct OwnerMove { id, name, generation, disposal });
+layout!(enum Disposal "shard: unknown disposal" { 1 => Restore, 2 => Trash, 3 => Purge });
 layout!(enum Outcome "shard: unknown outcome" {
     1 => Done,
     2 => Appended(results),

@@ -13,7 +13,7 @@
 //!
 //! Invariants:
 //! 1. A batch is acknowledged only after its command is committed. Its offsets never change or repeat, not
-//!    even after a recovery that loses the batch. Only a shard that an operator resets begins again at 0.
+//!    even after a recovery that loses the batch, the reset of a lost shard, or a restore.
 //! 2. A batch leaves the tail only in the command that lists its segment, or that trims the partition.
 //! 3. A batch of an idempotent producer is appended at most once, and in the order of its sequence numbers.
 //! 4. A topic's id is never used again, and its name is freed only after all shards refuse that id.
@@ -42,22 +42,25 @@ mod message;
 pub mod outbox;
 mod query;
 pub mod record;
-pub mod settings;
 mod shard;
 mod topic;
 pub mod transaction;
 
 pub use catalog::{Address, Broker, Catalog, CatalogChange, Fence, NewTopic, PartitionQuota, TrashChange};
-pub use command::{Append, Appended, Command, GroupOffset, Import, Offload, Outcome, Proposal, Unsubscribed};
+pub use command::{
+    Append, Appended, Command, Disposal, GroupOffset, Import, Offload, Outcome, OwnerMove, Proposal,
+    Unsubscribed,
+};
 pub use copied::{CopiedOffset, CopiedRange};
 pub use error::Error;
 pub use host::{Call, ShardHost};
 pub use member::{Counted, Exported, Fetched, Options, SegmentCache, Streams, wanted_shards};
 pub use message::{Request, Response};
 pub use query::{Answer, Bounds, Data, Found, Query, Read, Retention, Seek, Segment, Tail};
+pub use quorate_kafka_settings as settings;
 pub use quorate_volumes::Task;
 pub use shard::{Entry, Input, Output, ShardKind, ShardSite, ShardState};
 pub use topic::{
     CATALOG, MAX_SHARDS, PartitionId, SHARDS, Topic, TopicId, check_new_topic_name, check_topic_name,
-    shard_of_group,
+    is_internal_topic, shard_of_group,
 };

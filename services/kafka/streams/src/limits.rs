@@ -7,14 +7,10 @@ use alloc::vec::Vec;
 use quorate_kv::levels;
 use quorate_protocol::layout;
 
-/// The maximum number of partitions of all topics together.
-pub const MAX_PARTITIONS: u32 = 20_000;
+pub use crate::settings::{MAX_BATCH_BYTES, MAX_MEMBERS, MAX_OFFSET_METADATA_BYTES, MAX_PARTITIONS};
 
 /// The maximum length of a member id that a consumer chooses.
 pub const MAX_MEMBER_ID_BYTES: usize = 1_024;
-
-/// The maximum size of a batch, whatever the topic's `max.message.bytes` says.
-pub const MAX_BATCH_BYTES: usize = 8 << 20;
 
 /// The maximum size of the batches in one command, unless it has a single batch.
 pub const MAX_APPEND_BYTES: usize = 1 << 20;
@@ -25,7 +21,7 @@ pub const MAX_PRODUCERS: usize = 1_000;
 /// The default of `producer.id.expiration.ms`.
 pub const PRODUCER_EXPIRY_MS: u64 = DAY_MS;
 
-/// The minimum time for which a partition remembers a producer, however short of room its shard is.
+/// Below level 8, the time for which a crowded topic remembers a producer.
 pub const EARLY_PRODUCER_EXPIRY_MS: u64 = DAY_MS / 24;
 
 /// The default of `offsets.retention.minutes`.
@@ -37,9 +33,6 @@ pub const MAX_GROUPS: u64 = 10_000;
 #[deprecated(note = "offsets are limited by their size: see `Limit::OffsetBytes`")]
 pub const MAX_OFFSETS: u64 = 200_000;
 
-/// The maximum number of members of one consumer group.
-pub const MAX_MEMBERS: usize = 2_000;
-
 /// The maximum size of the ids, subscriptions and assignments of all members of one consumer group.
 pub const MAX_GROUP_BYTES: usize = 8 << 20;
 
@@ -48,9 +41,6 @@ pub const MAX_MEMBERSHIP_BYTES: usize = 64 << 20;
 
 /// The maximum length of the name of a consumer group.
 pub const MAX_GROUP_NAME_BYTES: usize = 1_024;
-
-/// The maximum length of the text that a consumer commits with an offset.
-pub const MAX_OFFSET_METADATA_BYTES: usize = 4_096;
 
 /// The defaults of `group.min.session.timeout.ms` and `group.max.session.timeout.ms`.
 pub const SESSION_TIMEOUT_MS: core::ops::RangeInclusive<u32> = 6_000..=1_800_000;

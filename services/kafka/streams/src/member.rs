@@ -7,6 +7,8 @@
 //! | `growth` | adds shards |
 //! | `topics` | reads and changes the catalog |
 //! | `trash` | moves topics into and out of the trash |
+//! | `owners` | lists the groups and transactional ids of an application, and moves them likewise |
+//! | `upgrade` | has shards date their losses |
 //! | `admission` | makes appends wait until all replicas have room |
 //! | `limits` | reads and changes the limits of shards |
 //! | `settings` | reads and changes the cluster's settings |
@@ -48,6 +50,7 @@ mod limits;
 mod losses;
 mod offload;
 mod owner;
+mod owners;
 mod pacing;
 mod records;
 mod routing;
@@ -57,6 +60,7 @@ mod sweep;
 mod topics;
 mod transactions;
 mod trash;
+mod upgrade;
 mod upkeep;
 
 use alloc::boxed::Box;

@@ -129,6 +129,9 @@ pub enum Query {
     Limits,
     /// Asks for the latest fence of each topic that has been in the trash.
     Fences,
+    /// Asks for a time after which the shard has lost no writes, which is 0 if it has never lost any. The
+    /// answer is `None` while the shard needs an [`Upgrade`](crate::Command::Upgrade).
+    LastLoss,
 }
 
 /// The offsets and the size of a partition.
@@ -225,6 +228,7 @@ pub enum Answer {
     Unsubscribed(Vec<Unsubscribed>),
     Limits(Option<Limits>),
     Fences(Vec<Fence>),
+    LastLoss(Option<u64>),
 }
 
 layout!(struct Read { partition, offset, max_bytes, is_committed });
@@ -261,6 +265,7 @@ layout!(enum Query "shard: unknown query" {
     71 => Unsubscribed { catalog <- take_shared, now_ms },
     90 => Cursors(partitions),
     91 => Counts(positions),
+    100 => LastLoss,
 });
 layout!(enum Answer "shard: unknown answer" {
     1 => Catalog(catalog <- take_shared),
@@ -285,4 +290,5 @@ layout!(enum Answer "shard: unknown answer" {
     70 => Unsubscribed(all),
     90 => Cursors(results),
     91 => Counts(results),
+    100 => LastLoss(time_ms),
 });

@@ -15,6 +15,7 @@ mod groups;
 mod import;
 mod keys;
 mod limits;
+mod owners;
 mod participant;
 mod partition;
 mod producers;

@@ -2,11 +2,12 @@
 //!
 //! The *coordinator* of a transactional id is a [shard](crate::shard_of_group), and all its steps are
 //! commands in that shard's log. The *participants* are the shards that take the transaction's batches or
-//! offsets. No participant can refuse to commit, so there is no vote:
+//! offsets. A participant refuses a commit only if it may have lost writes:
 //!
 //! 1. Before each write, the member that serves it gets a [`Ticket`] from the coordinator. The coordinator
 //!    has then recorded the participant.
-//! 2. One entry in the coordinator's log decides the transaction.
+//! 2. Before a commit, each participant says when it last lost writes. A transaction that began earlier is
+//!    aborted. One entry in the coordinator's log then decides the transaction.
 //! 3. A [`Marker`] ends it in each participant. The member that has asked for the decision sends the markers.
 //!    If that member fails, the coordinator's leader does.
 //!
@@ -62,7 +63,8 @@ pub struct Transaction {
     pub shards: BTreeSet<u8>,
     pub began_ms: u64,
     pub changed_ms: u64,
-    /// How often a recovery had rebuilt the coordinating shard when the transaction began.
+    /// How often a recovery had rebuilt the coordinating shard when the producer got its id, or below level 8
+    /// when the transaction began.
     pub rebuilds: u64,
 }
 

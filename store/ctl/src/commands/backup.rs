@@ -22,10 +22,12 @@ pub fn backup_kinds() -> Kinds {
 impl KindFlags {
     /// Returns the table of kinds, which has a row for each service.
     pub(super) fn kinds(self) -> Kinds {
+        let topics = quorate_kafka_ctl::TopicBackup::default();
         vec![
             Box::new(self.keyspaces),
             Box::new(quorate_s3_ctl::BucketBackup),
-            Box::new(quorate_kafka_ctl::TopicBackup::default()),
+            Box::new(topics.clone()),
+            Box::new(quorate_kafka_ctl::GroupBackup(topics)),
             Box::new(self.caches),
             Box::new(quorate_amqp_ctl::VirtualHostBackup),
         ]

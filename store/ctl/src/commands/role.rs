@@ -1,7 +1,8 @@
-//! `quorate role`: manages roles, and the key ranges that each role may read and write.
+//! `quorate role`: manages roles, and the keys and topics that each role may use.
 
 use std::fmt::Write;
 
+use bytes::Bytes;
 use quorate_api::proto::authpb::Permission;
 use quorate_api::proto::authpb::permission::Type;
 use quorate_api::proto::etcdserverpb as pb;
@@ -41,6 +42,37 @@ enum Action {
         #[command(flatten)]
         keys: Keys,
     },
+    /// Give a role a right to Kafka's topics, consumer groups or transactional ids
+    GrantAcl {
+        name: String,
+        #[arg(value_enum, ignore_case = true)]
+        permission: Kind,
+        /// topic/NAME, admin/NAME, group/NAME or transaction/NAME. A final * makes the name a prefix
+        #[arg(value_parser = parse_acl)]
+        resource: (Bytes, Bytes),
+    },
+    /// Revoke a right that grant-acl has given; give exactly the same resource
+    RevokeAcl {
+        name: String,
+        #[arg(value_parser = parse_acl)]
+        resource: (Bytes, Bytes),
+    },
+}
+
+/// In the API, an ACL is a permission whose key begins with this folder, and whose range has one of these
+/// ends.
+const ACL_FOLDER: &str = "kafka/";
+const LITERAL: &str = "acl:literal";
+const PREFIXED: &str = "acl:prefixed";
+
+fn parse_acl(text: &str) -> Result<(Bytes, Bytes), &'static str> {
+    match text.split_once('/') {
+        Some(("topic" | "admin" | "group" | "transaction", name)) if !name.is_empty() => {
+            let (key, end) = text.strip_suffix('*').map_or((text, LITERAL), |prefix| (prefix, PREFIXED));
+            Ok((format!("{ACL_FOLDER}{key}").into(), end.into()))
+        }
+        _ => Err("write topic/NAME, admin/NAME, group/NAME or transaction/NAME"),
+    }
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -48,6 +80,17 @@ enum Kind {
     Read,
     Write,
     Readwrite,
+}
+
+impl Kind {
+    fn on(self, key: Bytes, range_end: Bytes) -> Permission {
+        let kind = match self {
+            Kind::Read => Type::Read,
+            Kind::Write => Type::Write,
+            Kind::Readwrite => Type::Readwrite,
+        };
+        Permission { perm_type: kind as i32, key, range_end }
+    }
 }
 
 impl Role {
@@ -64,15 +107,23 @@ impl Role {
             }
             Action::GrantPermission { name, permission, keys } => {
                 let (key, range_end) = keys.interval();
-                let kind = match permission {
-                    Kind::Read => Type::Read,
-                    Kind::Write => Type::Write,
-                    Kind::Readwrite => Type::Readwrite,
-                };
                 let text = format!("Role {name} updated\n");
-                let perm = Some(Permission { perm_type: kind as i32, key, range_end });
-                let request = pb::AuthRoleGrantPermissionRequest { name, perm };
+                let request =
+                    pb::AuthRoleGrantPermissionRequest { name, perm: Some(permission.on(key, range_end)) };
                 (client.write(&request).await?.header, text)
+            }
+            Action::GrantAcl { name, permission, resource: (key, end) } => {
+                let text = format!("Role {name} updated\n");
+                let request =
+                    pb::AuthRoleGrantPermissionRequest { name, perm: Some(permission.on(key, end)) };
+                (client.write(&request).await?.header, text)
+            }
+            Action::RevokeAcl { name: role, resource: (key, range_end) } => {
+                let text = format!("Role {role} updated\n");
+                (
+                    client.write(&pb::AuthRoleRevokePermissionRequest { role, key, range_end }).await?.header,
+                    text,
+                )
             }
             Action::RevokePermission { name: role, keys } => {
                 let (key, range_end) = keys.interval();
@@ -116,20 +167,34 @@ fn range(permission: &Permission) -> String {
     }
 }
 
-/// Formats the permissions of a role as etcdctl does.
+/// Formats an ACL as `grant-acl` takes it. Returns `None` for a permission for keys.
+fn acl(permission: &Permission) -> Option<String> {
+    let resource = String::from_utf8_lossy(permission.key.strip_prefix(ACL_FOLDER.as_bytes())?);
+    let suffix =
+        [(LITERAL, ""), (PREFIXED, "*")].into_iter().find(|(end, _)| permission.range_end == *end)?.1;
+    Some([&*resource, suffix].concat())
+}
+
+/// Formats the permissions of a role as etcdctl does, followed by its ACLs.
 pub(super) fn text(name: &str, answer: &pb::AuthRoleGetResponse) -> String {
     let mut out = format!("Role {name}\n");
+    let with = |kind: Type| {
+        answer.perm.iter().filter(move |it| [kind as i32, Type::Readwrite as i32].contains(&it.perm_type))
+    };
     for (heading, kind) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
         let _ = writeln!(out, "{heading}");
-        for permission in &answer.perm {
-            if permission.perm_type != kind as i32 && permission.perm_type != Type::Readwrite as i32 {
-                continue;
-            }
+        for permission in with(kind).filter(|it| acl(it).is_none()) {
             let _ = write!(out, "\t{}", range(permission));
             if !permission.key.is_empty() && permission.range_end == end_of_prefix(&permission.key) {
                 let _ = write!(out, " (prefix {})", String::from_utf8_lossy(&permission.key));
             }
             out.push('\n');
+        }
+    }
+    for (heading, kind) in [("Kafka Read:", Type::Read), ("Kafka Write:", Type::Write)] {
+        let acls = Vec::from_iter(with(kind).filter_map(acl));
+        if !acls.is_empty() {
+            let _ = writeln!(out, "{heading}\n\t{}", acls.join("\n\t"));
         }
     }
     out

@@ -61,7 +61,8 @@ pub const EDGES: &[(&str, &[&str])] = &[
     ),
     ("s3-host", &["budget", "config", "files", "kv", "node", "protocol", "s3", "storage", "volumes", "wire"]),
     ("consumers", &["protocol"]),
-    ("streams", &["protocol", "commit", "consumers", "kv", "group", "volumes"]),
+    ("kafka-settings", &["protocol"]),
+    ("streams", &["protocol", "commit", "consumers", "kafka-settings", "kv", "group", "volumes"]),
     ("kafka", &["crc", "budget", "kv", "pool", "protocol", "streams", "scram"]),
     (
         "kafka-host",

@@ -15,10 +15,10 @@ const HOT: &str = "careless-hot";
 /// Stores 20 MB, in batches of half a megabyte.
 pub fn store_bulk(topic: &Topic, testbed: &Testbed) -> Result<()> {
     for name in [BULK, HOT] {
-        testbed.grant(&format!("kafka/topic/{name}"))?;
+        testbed.grant_acl(&format!("topic/{name}"))?;
         testbed.operate(&format!("topic create {name} --partitions 1"))?;
     }
-    testbed.grant("kafka/group/careless")?;
+    testbed.grant_acl("group/careless")?;
     let request = kafka::production(BULK, 0, kafka::batch(&[vec![7; 500_000]], 0, None));
     let produce = || match topic.log_in(0)?.call(12, &request)?.topics[0].partitions[0].error {
         Code::NONE => Ok(()),

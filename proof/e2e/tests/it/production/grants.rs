@@ -174,7 +174,7 @@ fn the_rights_to_its_parts_suffice_for_a_transaction() {
     };
     machine.ok("role grant-permission clerk readwrite ann --prefix");
     assert_fails(as_ann("default", "ann-early"), DENIED);
-    machine.ok("role grant-permission clerk write kafka/topic/shop.orders");
+    machine.ok("role grant-acl clerk write topic/shop.orders");
     as_ann("default", "ann").expect("committed");
     assert_fails(as_ann("default", "bob"), DENIED);
 

@@ -12,7 +12,7 @@ use quorate_streams::{SHARDS, shard_of_group};
 use serde_json::Value;
 
 use super::client::{Client, EARLIEST, LATEST, batch, creation};
-use super::{blocks, client, start};
+use super::{AFTER_LOSS, blocks, client, start};
 
 const ORDERS: &str = "orders";
 const WIDE: &str = "wide";
@@ -167,9 +167,9 @@ fn everything_is_as_it_was(source: &Cluster, target: &Cluster) {
     assert_eq!(new.committed("shipping", ORDERS, 1), 2);
     // The new cluster gives this producer the same id as the producer of a restored batch. Even so, the new
     // batch must not count as a duplicate of the restored batch.
-    assert_eq!(new.producer(ORDERS, 2).send(&mut new, &["second"]), 1);
+    assert!(new.producer(ORDERS, 2).send(&mut new, &["second"]) > AFTER_LOSS);
     // A batch of this size is accepted only if the topic's `max.message.bytes` was restored.
-    assert_eq!(new.produce(ORDERS, 1, batch(&["x".repeat(1_100_000)], 0, None)), Ok(2));
+    assert!(new.produce(ORDERS, 1, batch(&["x".repeat(1_100_000)], 0, None)).expect("appended") > AFTER_LOSS);
 }
 
 fn nothing_is_overwritten(target: &Cluster, folder: &str) {
@@ -179,7 +179,7 @@ fn nothing_is_overwritten(target: &Cluster, folder: &str) {
     fails(target, &["restore", folder, "--only", "topic/orders"], &["was restored from this run before"]);
     fails(target, &["restore", folder, "--only", WIDE, "--as", ORDERS], &["exists already"]);
     assert_eq!(client.committed("billing", ORDERS, 0), 9);
-    assert_eq!(client.values(ORDERS, 2), ["first", "second"]);
+    assert_eq!(target.ok(0, &["topic", "read", ORDERS, "--partition", "2"]), "first\nsecond\n");
     client.create_topic("taken", 1, &[]);
     fails(target, &["restore", folder, "--only", WIDE, "--as", "taken"], &["exists already"]);
     assert_eq!(client.offset("taken", 0, LATEST), Ok(0));
@@ -205,7 +205,7 @@ fn readers_pass_a_final_gap(target: &Cluster, folder: &str) {
     }
     let client = &mut client(target, &[0]);
     for index in 0..SHARDS.into() {
-        assert_eq!(client.produce("short", index, batch(&["new"], 0, None)), Ok(1));
+        assert!(client.produce("short", index, batch(&["new"], 0, None)).expect("appended") > AFTER_LOSS);
     }
     assert_eq!(target.ok(0, &["topic", "read", "short"]).lines().count(), 2 * count - 1);
 }
@@ -246,7 +246,10 @@ async fn only_root_is_served(cluster: &Cluster) {
         "user add root:secret",
         "user add alice:secret",
         "role add topics",
-        "role grant-permission topics readwrite kafka/ --prefix",
+        "role grant-acl topics readwrite topic/*",
+        "role grant-acl topics readwrite admin/*",
+        "role grant-acl topics readwrite group/*",
+        "role grant-acl topics readwrite transaction/*",
         "user grant-role alice topics",
         "auth enable",
     ];

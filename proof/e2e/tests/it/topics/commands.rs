@@ -9,7 +9,7 @@ use quorate_kafka::Code;
 use quorate_streams::shard_of_group;
 use serde_json::{Value, json};
 
-use super::{blocks, client, start};
+use super::{AFTER_LOSS, blocks, client, start};
 use crate::common::quorate;
 
 fn words(line: &str) -> Vec<&str> {
@@ -57,21 +57,21 @@ fn pipe(cluster: &Cluster, line: &str, input: &str) {
 }
 
 /// Returns the partitions of the topic `t` whose shards do not answer.
-fn silent(cluster: &Cluster, at: usize) -> Option<BTreeSet<u64>> {
+pub(super) fn silent(cluster: &Cluster, at: usize) -> Option<BTreeSet<u64>> {
     let topic = shown(cluster, at, "topic show t");
     let silent = topic["partitions"].as_array()?.iter().filter(|partition| partition["answers"] == false);
     silent.map(|partition| partition["partition"].as_u64()).collect()
 }
 
 /// Creates the topic `t` with a partition in each shard. Each partition gets its own number as a record.
-fn fill(cluster: &Cluster) {
+pub(super) fn fill(cluster: &Cluster) {
     ok(cluster, 0, "topic create t --partitions 12");
     wait_until!(silent(cluster, 0) == Some(BTreeSet::new()), TIMEOUT, "some shard does not answer");
     (0..12).for_each(|number| _ = ok(cluster, 0, &format!("topic write t --partition {number} {number}")));
 }
 
 /// Returns the partitions of `t` that have exactly `count` replicas on these members.
-fn with_replicas(cluster: &Cluster, members: &[usize], count: usize) -> BTreeSet<u64> {
+pub(super) fn with_replicas(cluster: &Cluster, members: &[usize], count: usize) -> BTreeSet<u64> {
     let ids = Vec::from_iter(members.iter().map(|at| u64::from_str_radix(&cluster.id(*at, 0), 16).ok()));
     let topic = shown(cluster, 0, "topic show t");
     let is_wanted =
@@ -159,8 +159,7 @@ fn check_rewind(cluster: &Cluster) {
 
 fn check_rights(cluster: &Cluster) {
     let setup = ["topic create other", "user add root:r", "user add ann:a", "role add reader"];
-    let grants =
-        ["role grant-permission reader read kafka/topic/t", "user grant-role ann reader", "auth enable"];
+    let grants = ["role grant-acl reader read topic/t", "user grant-role ann reader", "auth enable"];
     setup.into_iter().chain(grants).for_each(|line| _ = ok(cluster, 0, line));
     assert_refused(cluster, 0, "topic list", "user name is empty");
     let listed = shown(cluster, 0, "topic list --user ann:a");
@@ -192,7 +191,7 @@ fn check_skipped_offsets(cluster: &Cluster, at: usize, partition: u64) {
     let mut kafka = client(cluster, &[at]);
     assert_eq!(kafka.fetch("t", partition as i32, 1_000).map(|(records, _)| records), Ok(Vec::new()));
     let offset = kafka.producer("t", partition as i32).send(&mut kafka, &["new"]);
-    assert_eq!(offset, 1_000_000_000_000);
+    assert!(offset > AFTER_LOSS);
     let (records, _) = kafka.fetch("t", partition as i32, 1_000).expect("records");
     assert_eq!(Vec::from_iter(records.iter().map(|record| record.offset)), [offset]);
 }
@@ -251,7 +250,8 @@ mod long {
         }
         let emptied = lost.first().expect("a partition");
         ok(cluster, 0, &format!("topic write t --partition {emptied} new"));
-        assert_eq!(shown(cluster, 0, &format!("topic read t --partition {emptied}"))["offset"], 0);
+        let record = shown(cluster, 0, &format!("topic read t --partition {emptied}"));
+        assert!(record["offset"].as_i64() > Some(AFTER_LOSS), "{record}");
 
         let losses = shown(cluster, 0, "files lost");
         assert_eq!(losses["failures"], json!([]));
@@ -299,7 +299,7 @@ mod long {
         let plan = cluster.retry(&[left], &words(&format!("recover m0 m{other} --apply")), TIMEOUT);
         let rebuilt =
             plan.lines().filter(|line| line.starts_with("Continues") && line.ends_with(" of topics"));
-        assert!(rebuilt.count() == stopped.len() && plan.contains("1,000,000,000,000"), "{plan}");
+        assert!(rebuilt.count() == stopped.len() && plan.contains("much higher offsets"), "{plan}");
         let numbers: String = (0..12).map(|number| format!("{number}\n")).collect();
         assert_eq!(cluster.retry(&[left], &words("topic read t"), TIMEOUT), numbers);
         check_skipped_offsets(cluster, left, *stopped.first().expect("a partition"));

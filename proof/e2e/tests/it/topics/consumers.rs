@@ -57,8 +57,8 @@ fn start_with_users() -> (Cluster, Client, Client) {
     let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
     let run = |line: &str| cluster.ok(0, &Vec::from_iter(line.split(' ')));
     let lines = "user add root:root-secret,user grant-role root root,user add alice:secret,role add shop,\
-        user grant-role alice shop,role grant-permission shop read --prefix kafka/topic/shop.,\
-        role grant-permission shop write --prefix kafka/group/,auth enable";
+        user grant-role alice shop,role grant-acl shop read topic/shop.*,\
+        role grant-acl shop write group/*,auth enable";
     lines.split(',').for_each(|line| drop(run(line)));
     let root = client(&cluster, &[0]).with_login("root", "root-secret");
     let alice = client(&cluster, &[0]).with_login("alice", "secret");
@@ -102,7 +102,7 @@ fn a_regular_expression_follows_the_topics_that_its_user_may_see() {
         send(&mut root, &Request { member_id: "n".into(), member_epoch: -1, ..joining("") }).error,
         Code::NONE
     );
-    run("role grant-permission shop read kafka/topic/bank.orders --user=root:root-secret");
+    run("role grant-acl shop read topic/bank.orders --user=root:root-secret");
     epoch = send(&mut alice, &joining(".*orders")).member_epoch;
     await_topics(&mut alice, &mut epoch, &[bank, second]);
 }

@@ -12,21 +12,20 @@ use super::samples::{self, GROUP, Need, Sample, TOPIC};
 use super::transactions::{initialization, transactional_batch};
 use super::{client, setup};
 
-/// A permission: its type, and the key prefix to which it applies.
+/// An ACL: its type, and the prefix to which it applies.
 type Grant = (&'static str, &'static str);
 
-const CONSUME: Grant = ("read", "kafka/topic/");
-const PRODUCE: Grant = ("write", "kafka/topic/");
-const MANAGE: Grant = ("write", "kafka/admin/");
-const JOIN: Grant = ("write", "kafka/group/");
-const TRANSACT: Grant = ("write", "kafka/transaction/");
-const SEE_TOPICS: Grant = ("read", "kafka/admin/");
-const SEE_GROUPS: Grant = ("read", "kafka/group/");
-const SEE_TRANSACTIONS: Grant = ("read", "kafka/transaction/");
+const CONSUME: Grant = ("read", "topic/");
+const PRODUCE: Grant = ("write", "topic/");
+const MANAGE: Grant = ("write", "admin/");
+const JOIN: Grant = ("write", "group/");
+const TRANSACT: Grant = ("write", "transaction/");
+const SEE_TOPICS: Grant = ("read", "admin/");
+const SEE_GROUPS: Grant = ("read", "group/");
+const SEE_TRANSACTIONS: Grant = ("read", "transaction/");
 
 /// Permissions that must not authorize any of the sample requests.
-const USELESS: [Grant; 3] =
-    [("read", "kafka/admin/x"), ("read", "kafka/group/x"), ("readwrite", "kafka/topic/x")];
+const USELESS: [Grant; 3] = [("read", "admin/x"), ("read", "group/x"), ("readwrite", "topic/x")];
 
 const REFUSALS: [Code; 4] = [
     Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
@@ -141,7 +140,7 @@ fn every_call_needs_its_right() {
     let (mut alice, code) = logged_in(&cluster, "first");
     assert_eq!(code, Code::NONE);
     let grant = |(access, prefix): &Grant| {
-        as_root(&cluster, &format!("role grant-permission app {access} {prefix} --prefix"));
+        as_root(&cluster, &format!("role grant-acl app {access} {prefix}*"));
     };
     for grants in [
         &[PRODUCE][..],
@@ -159,7 +158,7 @@ fn every_call_needs_its_right() {
         grants.iter().for_each(grant);
         check(&mut alice, &samples, Some(grants));
         for (_, prefix) in grants {
-            as_root(&cluster, &format!("role revoke-permission app {prefix} --prefix"));
+            as_root(&cluster, &format!("role revoke-acl app {prefix}*"));
         }
         check(&mut alice, &samples, Some(&[]));
     }

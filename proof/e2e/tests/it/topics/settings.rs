@@ -101,8 +101,56 @@ fn the_settings_of_the_cluster_hold() {
     assert_eq!(kafka.send_commit(&commit), Code::OFFSET_METADATA_TOO_LARGE);
 }
 
+#[test]
+fn a_setting_that_promises_more_protection_than_there_is_is_refused() {
+    let cluster = start();
+    let kafka = &mut client(&cluster, &[0]);
+    kafka.create_topic("t", 1, &[("min.compaction.lag.ms", "10")]);
+    for (name, value) in
+        [("min.insync.replicas", "3"), ("remote.storage.enable", "true"), ("max.compaction.lag.ms", "5")]
+    {
+        let request = creation("u", 1, &[("min.compaction.lag.ms", "10"), (name, value)]);
+        assert_eq!(kafka.call(7, &request).topics[0].error, Code::INVALID_CONFIG, "{name}");
+        use incremental_alter_configs::{Request, RequestConfig, RequestResource};
+        let configs =
+            vec![RequestConfig { name: name.into(), config_operation: 0, value: Some(value.into()) }];
+        let resources = vec![RequestResource { resource_type: TOPIC, resource_name: "t".into(), configs }];
+        assert_eq!(
+            kafka.call(1, &Request { resources, validate_only: false }).results[0].error,
+            Code::INVALID_CONFIG
+        );
+        for command in ["set t", "create u --config min.compaction.lag.ms=10"] {
+            let said = run(&cluster, &format!("topic {command} --config {name}={value}"));
+            assert!(said.contains("would hold instead"), "{said}");
+        }
+    }
+    let mut request = creation("u", 1, &[]);
+    request.topics[0].replication_factor = 3;
+    assert_eq!(kafka.call(7, &request).topics[0].error, Code::INVALID_REPLICATION_FACTOR);
+}
+
 mod long {
     use super::*;
+
+    #[test]
+    fn a_topic_takes_no_records_while_its_minimum_of_replicas_exceeds_a_majority() {
+        let cluster = Cluster::start(setup(4));
+        cluster.retry(&[0], &["replicas", "4", "--force"], quorate_harness::TIMEOUT);
+        let kafka = &mut client(&cluster, &[0]);
+        kafka.create_topic("t", 1, &[("min.insync.replicas", "3")]);
+        assert_eq!(kafka.produce("t", 0, batch(&["v"], 0, None)), Ok(0));
+        let folder = cluster.home().join("backups");
+        cluster.ok(0, &["backup", folder.to_str().expect("a path")]);
+        cluster.retry(&[0], &["replicas", "3", "--force"], quorate_harness::TIMEOUT);
+        let answer = kafka.call(12, &production("t", 0, batch(&["v"], 0, None)));
+        assert_eq!(answer.topics[0].partitions[0].error, Code::NOT_ENOUGH_REPLICAS);
+        assert!(run(&cluster, "topic write t v").contains("min.insync.replicas=3"));
+        assert!(run(&cluster, "status").contains("exceeds a majority: t."));
+        run(&cluster, "topic set t --config min.insync.replicas=2");
+        assert_eq!(kafka.produce("t", 0, batch(&["v"], 0, None)), Ok(1));
+        let said = run(&cluster, &format!("restore {} --only topic/t --as u", folder.display()));
+        assert!(said.contains("min.insync.replicas is 2, because 3 cannot hold"), "{said}");
+    }
 
     #[test]
     fn a_request_grows_only_so_far_by_decompression() {

@@ -37,8 +37,8 @@ fn sessions_and_aborts_respect_other_users() {
         "user add app:secret",
         "role add app",
         "user grant-role app app",
-        "role grant-permission app read kafka/topic/t",
-        "role grant-permission app write kafka/admin/t",
+        "role grant-acl app read topic/t",
+        "role grant-acl app write admin/t",
         "auth enable",
     ] {
         cluster.ok(0, &Vec::from_iter(line.split(' ')));
@@ -80,7 +80,7 @@ fn a_session_is_fair_and_private(cluster: &Cluster) {
     for (epoch, index) in (1..).zip([12, 13, 1, 12]) {
         assert_eq!(served(epoch), [(index, Code::NONE)]);
     }
-    as_root(cluster, "role revoke-permission app kafka/topic/t");
+    as_root(cluster, "role revoke-acl app topic/t");
     assert_eq!(served(5), [0, 1, 12, 13].map(|index| (index, Code::TOPIC_AUTHORIZATION_FAILED)));
 }
 

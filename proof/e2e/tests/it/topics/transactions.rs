@@ -34,24 +34,24 @@ pub fn transactional_batch(entries: &[(&str, Option<&str>)], sequence: Sequence)
 /// A transactional producer that uses version 2 of Kafka's transaction protocol (KIP-890). In each
 /// transaction, it sends at most one batch to each partition.
 #[derive(Clone)]
-struct Writer {
+pub(super) struct Writer {
     id: &'static str,
-    producer_id: i64,
+    pub producer_id: i64,
     producer_epoch: i16,
 }
 
 impl Writer {
-    fn new(kafka: &mut Client, id: &'static str) -> Writer {
+    pub fn new(kafka: &mut Client, id: &'static str) -> Writer {
         let answer = kafka.retry(5, &initialization(id), |it| it.error);
         assert_eq!(answer.error, Code::NONE);
         Writer { id, producer_id: answer.producer_id, producer_epoch: answer.producer_epoch }
     }
 
-    fn batch(&self, entries: &[(&str, Option<&str>)]) -> Bytes {
+    pub fn batch(&self, entries: &[(&str, Option<&str>)]) -> Bytes {
         transactional_batch(entries, (self.producer_id, self.producer_epoch, 0))
     }
 
-    fn send_batch(&self, kafka: &mut Client, topic: &str, partition: i32, batch: Bytes) -> Code {
+    pub fn send_batch(&self, kafka: &mut Client, topic: &str, partition: i32, batch: Bytes) -> Code {
         let mut request = production(topic, partition, batch);
         request.transactional_id = Some(self.id.into());
         kafka.retry(12, &request, |it| it.topics[0].partitions[0].error).topics[0].partitions[0].error
@@ -83,7 +83,7 @@ impl Writer {
         assert_eq!(answer.topics[0].partitions[0].error, Code::NONE);
     }
 
-    fn end(&mut self, kafka: &mut Client, committed: bool) -> Code {
+    pub fn end(&mut self, kafka: &mut Client, committed: bool) -> Code {
         let Writer { id, producer_id, producer_epoch } = *self;
         let request =
             end_txn::Request { transactional_id: id.into(), producer_id, producer_epoch, committed };

@@ -311,7 +311,7 @@ impl pb::auth_server::Auth for Service {
         let permissions = auth.role(&role).ok_or(ApiError::RoleNotFound)?;
         let perm = match role == ROOT {
             true => vec![root_permission()],
-            false => permissions.iter().map(Into::into).collect(),
+            false => permissions.iter().filter(|it| !it.range.is_mark()).map(Into::into).collect(),
         };
         Ok(Response::new(pb::AuthRoleGetResponse { header, perm }))
     }
@@ -342,6 +342,10 @@ impl pb::auth_server::Auth for Service {
         let (caller, pb::AuthRoleGrantPermissionRequest { name, perm }) = self.admit(request)?;
         let permission = perm.ok_or(ApiError::PermissionNotGiven)?;
         let permission = Permission::try_from(permission).map_err(ApiError::from)?;
+        if permission.range.is_acl() || permission.range.is_convertible() {
+            // In a new cluster, the meaning of the grant must not depend on how early it comes.
+            caller.as_node().cluster.wait_for_level(&Command::Level(quorate_kv::levels::KAFKA_ACLS)).await;
+        }
         let header = caller.change_auth(AuthChange::RoleGrantPermission { role: name, permission }).await?;
         Ok(Response::new(pb::AuthRoleGrantPermissionResponse { header }))
     }

@@ -58,6 +58,12 @@ impl KindHost for KeyspaceReplica {
                     }
                 }
                 Output::Loaded(_) => self.authenticator.replace(state.auth()),
+                // A new level can convert permissions.
+                Output::Executed(Executed { request, .. }, _)
+                    if matches!(request.command, Command::Level(_)) =>
+                {
+                    self.authenticator.replace(state.auth())
+                }
                 _ => {}
             }
         }

@@ -1,15 +1,15 @@
-//! The settings of groups in backups. They are saved among the broker settings, as `SETTING@GROUP`.
+//! Consumer groups in backups. Their settings are saved among the broker settings, as `SETTING@GROUP`.
 
 use std::time::Duration;
 
-use quorate_api::proto::quorate::SavedTopicSetting as Saved;
+use quorate_api::proto::quorate::{SavedOffset, SavedTopicSetting as Saved};
 use quorate_streams::consumer::GroupSetting;
 use quorate_streams::group::{GroupAnswer, GroupCall};
 use quorate_streams::limits::MAX_GROUP_NAME_BYTES;
 use quorate_streams::{Error, Streams};
 use tonic::Status;
 
-use super::{invalid, status_of};
+use super::{group_offset, invalid, status_of};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -55,4 +55,24 @@ pub async fn restore(streams: &Streams, all: Vec<Saved>) -> Result<Vec<Saved>, S
         }
     }
     Ok(others)
+}
+
+/// Sets the offsets that are not set in a topic that exists. Returns false, and changes nothing, unless that
+/// is the saved topic `id` or a copy from a backup or another cluster: in any other, consumers would skip
+/// records.
+pub async fn restore_offsets(
+    streams: &Streams,
+    name: &str,
+    id: &[u8],
+    mut offsets: Vec<SavedOffset>,
+) -> Result<bool, Status> {
+    let catalog = streams.catalog().await.map_err(status_of)?;
+    let topic =
+        catalog.topic(name).filter(|it| it.uuid().to_be_bytes() == id || catalog.origin(name).is_some());
+    let Some(topic) = topic else { return Ok(false) };
+    // A copy from an earlier run may have fewer partitions.
+    offsets.retain(|it| it.partition < topic.partitions);
+    let offsets = offsets.into_iter().map(|it| group_offset(topic, it)).collect::<Result<_, _>>()?;
+    streams.import_offsets(topic, offsets).await.map_err(status_of)?;
+    Ok(true)
 }

@@ -24,8 +24,13 @@ impl Call<'_> {
         self.check(Right::Create, &name)?;
         check_new_topic_name(&name).map_err(invalid)?;
         let mut settings = Settings::default();
-        edits(asked)?.iter().for_each(|(name, edit)| settings.edit(name, edit));
+        let edits = edits(asked)?;
+        edits.iter().for_each(|(name, edit)| settings.edit(name, edit));
         let catalog = self.streams.catalog().await.map_err(status_of)?;
+        catalog
+            .topic_defaults()
+            .check_edits(&edits, false, self.streams.replication_factor())
+            .map_err(invalid)?;
         let partitions = if partitions == 0 { catalog.settings.default_partitions() } else { partitions };
         let topic = NewTopic { name, partitions, settings };
         // Check the topic early, although the catalog checks it again. Otherwise `create_topics` could create
@@ -93,6 +98,7 @@ impl Call<'_> {
         let pb::TopicSetRequest { name, partitions, settings } = request;
         let topic = self.topic(Right::Manage, &name).await?;
         let edits = edits(settings)?;
+        topic.settings.check_edits(&edits, false, self.streams.replication_factor()).map_err(invalid)?;
         self.streams.catalog().await.and_then(|it| it.check_not_followed(topic.id)).map_err(status_of)?;
         // Add partitions before changing settings. Only the first of these steps can be refused, so a refused
         // request changes nothing.

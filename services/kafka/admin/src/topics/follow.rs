@@ -77,18 +77,17 @@ impl Call<'_> {
             return Err(invalid("a followed topic needs a partition, and a source of 1 to 256 bytes"));
         }
         let mut response = pb::TopicFollowResponse::default();
-        let mut edits = Vec::new();
+        let mut settings = Settings::default();
         for pb::TopicSetting { name, value, .. } in asked {
             match settings::check(&name, &value) {
-                Ok(()) => edits.push((name, Edit::Set(value))),
+                Ok(()) => settings.edit(&name, &Edit::Set(value)),
                 Err(why) if ESSENTIAL.contains(&&*name) => return Err(invalid(why)),
                 Err(why) => response.omitted.push(why),
             }
         }
+        response.omitted.extend(settings.lower_promises(self.streams.replication_factor()));
         let catalog = self.streams.catalog().await.map_err(status_of)?;
         let Some(topic) = catalog.topic(&name) else {
-            let mut settings = Settings::default();
-            edits.iter().for_each(|(name, edit)| settings.edit(name, edit));
             let topic = NewTopic { name, partitions, settings };
             catalog.check_create(&topic).map_err(status_of)?;
             self.run(|streams| async move { streams.prepare_for_topics().await })
@@ -100,6 +99,7 @@ impl Call<'_> {
         if !catalog.is_followed(topic.id) || catalog.source(topic.id) != Some(&*source) {
             return Err(status_of(Error::TopicExists));
         }
+        let edits = settings.iter().map(|(name, value)| (name.into(), Edit::Set(value.into()))).collect();
         let configure = CatalogChange::Configure { topic: topic.id, edits, is_replacing: true };
         only(self.streams.change_catalog(vec![configure]).await)?;
         if partitions > topic.partitions {

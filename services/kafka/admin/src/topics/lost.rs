@@ -146,8 +146,8 @@ impl Call<'_> {
                  on its disk; --force resets them all the same",
             ));
         }
-        // Reset the consumer groups' committed offsets first. Once a shard's directory entry is gone, any
-        // request may create the new shard, and consumers would read it at their old offsets.
+        // Reset the consumer groups' committed offsets first. They would lie past the end of their
+        // partitions, and once a shard's directory entry is gone, any request may create the new shard.
         if !plan.topics.is_empty() {
             self.clear_offsets(&plan.shards).await.map_err(|error| {
                 Status::failed_precondition(format!(
@@ -161,12 +161,14 @@ impl Call<'_> {
             self.caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
         }
         // Create the missing shards even if none was removed above, to complete a reset that was interrupted.
+        let replaced = Vec::from_iter(plan.shards.iter().filter(|_| !plan.catalog).map(|it| *it as u8));
         let replace = |streams: Streams| async move {
             streams.volumes().host().confirm_directory().await?;
             if streams.has_shards() {
                 streams.create_shards().await?;
             }
-            streams.add_shards(SHARDS).await
+            streams.add_shards(SHARDS).await?;
+            streams.date_losses(replaced).await
         };
         self.run(replace).await?.map_err(status_of)?;
         Ok(plan)

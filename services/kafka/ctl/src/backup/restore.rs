@@ -33,7 +33,8 @@ pub(super) fn broker_settings(session: &Session, saved: &[pb::SavedTopicSetting]
     Ok(())
 }
 
-pub(super) fn topic(task: &Task<'_>, saved: &pb::SavedTopic) -> Result<()> {
+/// Fails if the run lacks a part of what is to be restored, unless that may be skipped.
+pub(super) fn check_whole(task: &Task<'_>) -> Result<()> {
     let failure = &task.entry.failure;
     if !failure.is_empty() {
         if !task.skip_damaged {
@@ -44,6 +45,11 @@ pub(super) fn topic(task: &Task<'_>, saved: &pb::SavedTopic) -> Result<()> {
         }
         task.session.warn(format_args!("{} was not saved whole: {failure}", task.group));
     }
+    Ok(())
+}
+
+pub(super) fn topic(task: &Task<'_>, saved: &pb::SavedTopic) -> Result<()> {
+    check_whole(task)?;
     // The hash of the manifest entry identifies the saved content, because the entry has the topic's id,
     // its settings and the checksum of its file.
     let origin = Bytes::copy_from_slice(&Sha256::digest(task.entry.encode_to_vec()));
@@ -73,7 +79,24 @@ pub(super) fn topic(task: &Task<'_>, saved: &pb::SavedTopic) -> Result<()> {
         offsets if offsets.is_empty() => Ok(()),
         offsets => step(Step::Offsets, offsets).map(drop),
     })?;
-    step(Step::Finish, Vec::new()).map(drop)
+    step(Step::Finish, Vec::new())?;
+    warn_of_lowered_settings(task, saved)
+}
+
+fn warn_of_lowered_settings(task: &Task<'_>, saved: &pb::SavedTopic) -> Result<()> {
+    if saved.settings.is_empty() {
+        return Ok(());
+    }
+    let topic = task.session.call(&pb::TopicGetRequest { name: task.name.into(), without_offsets: true })?;
+    for pb::SavedTopicSetting { name, value, .. } in &saved.settings {
+        if let Some(held) = topic.settings.iter().find(|it| it.name == *name && it.value != *value) {
+            task.session.warn(format_args!(
+                "{}: {name} is {}, because {value} cannot hold here",
+                task.group, held.value
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Reads the record batches of an offset range from the pool. The result is empty if the range has no

@@ -62,7 +62,7 @@ impl TopicBackup {
         }
     }
 
-    fn read_offsets_once(&self, run: &Run<'_>, lost_shards: &BTreeSet<u32>) -> Result<()> {
+    pub(super) fn read_offsets_once(&self, run: &Run<'_>, lost_shards: &BTreeSet<u32>) -> Result<()> {
         if self.offsets.get().is_none() {
             let shards = (0..self.catalog().shards).filter(|shard| !lost_shards.contains(shard));
             let all =

@@ -120,7 +120,9 @@ impl Call<'_> {
         is_dry: bool,
     ) -> Vec<Result<(), Refusal>> {
         let known = self.recent_topics().await;
-        let changes = asked.iter().map(|(it, edits)| configure(&known, *it, edits.clone(), is_replacing));
+        let replicas = self.service.streams.replication_factor();
+        let changes =
+            asked.iter().map(|(it, edits)| configure(&known, *it, edits.clone(), is_replacing, replicas));
         let mut results = self.change_catalog(changes.collect(), is_dry).await;
         for (result, (resource, edits)) in results.iter_mut().zip(asked) {
             let names = String::from_iter(edits.iter().flatten().map(|(name, edit)| match edit {
@@ -233,6 +235,7 @@ fn configure(
     (resource_type, name): Resource<'_>,
     edits: Edits,
     is_replacing: bool,
+    replicas: u32,
 ) -> Result<CatalogChange, Refusal> {
     if resource_type != TOPIC {
         return Err(invalid_request(match resource_type {
@@ -255,7 +258,12 @@ fn configure(
         edit.check(name).map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
     }
     drop(once);
-    let topic = topic?.id;
+    let topic = topic?;
+    topic
+        .settings
+        .check_edits(&edits, is_replacing, replicas)
+        .map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
+    let topic = topic.id;
     known.catalog.check_not_followed(topic)?;
     Ok(CatalogChange::Configure { topic, edits, is_replacing })
 }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use quorate_budget::{Budget, Lease};
 use quorate_pool::panics::contain;
 use quorate_streams::batch::Header;
+use quorate_streams::is_internal_topic;
 use quorate_streams::limits::MAX_BATCH_BYTES;
-use quorate_streams::settings::is_internal_topic;
 use quorate_streams::transaction::{Enlistment, Producer, Ticket};
 use quorate_streams::{Append, Appended, Error, Topic};
 
@@ -168,6 +168,11 @@ impl Call<'_> {
         let topic = topic?;
         if self.rights.is_full(&topic.name) {
             return Err(Error::ApplicationFull.into());
+        }
+        // Most topics lack the setting, and are spared the look at the directory.
+        if topic.settings.get("min.insync.replicas") != "1" {
+            let checked = topic.settings.check_in_sync(self.service.streams.replication_factor());
+            checked.map_err(|why| Refusal::new(Code::NOT_ENOUGH_REPLICAS, why))?;
         }
         // Clients do not retry this refusal, so it must not come from a stale catalog.
         if known.catalog.is_followed(topic.id) && self.service.streams.catalog().await?.is_followed(topic.id)

@@ -1,7 +1,7 @@
 //! `CreateTopics`, `DeleteTopics` and `CreatePartitions`.
 //!
-//! A topic has as many replicas as the shards have. Its replication factor and any assignment of replicas are
-//! accepted and ignored, because frameworks ask for 1 or 3 whatever the cluster's size.
+//! A topic has as many replicas as the shards have. A replication factor or an assignment that asks for more
+//! is refused, and one that asks for fewer is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,9 +15,6 @@ use super::lookup::{Key, Topics, map_errors, on_accepted};
 use crate::code::{Code, Refusal, report};
 use crate::messages::{create_partitions, create_topics, delete_topics};
 use crate::rights::Right;
-
-/// A new topic may ask for a replication factor up to this, even if the cluster has fewer members.
-const USUAL_REPLICAS: usize = 3;
 
 /// To bound its size, a `CreateTopics` response lists the settings of at most this many topics.
 const MAX_DESCRIBED: usize = 2_000;
@@ -57,6 +54,15 @@ fn partitions_of(known: &Topics<'_>, asked: &create_topics::RequestTopic) -> Res
 
 fn wrong_assignments() -> Refusal {
     Refusal::new(Code::INVALID_REPLICA_ASSIGNMENT, "each new partition needs exactly one assignment")
+}
+
+/// Refuses assignments that name more replicas than a partition gets.
+fn check_assigned(mut counts: impl Iterator<Item = usize>, replicas: u32) -> Result<(), Refusal> {
+    if counts.all(|count| count <= replicas as usize) {
+        return Ok(());
+    }
+    let why = format!("an assignment can name at most {replicas} of the brokers: see `quorate replicas`");
+    Err(Refusal::new(Code::INVALID_REPLICA_ASSIGNMENT, why))
 }
 
 impl Call<'_> {
@@ -118,10 +124,6 @@ impl Call<'_> {
         response
     }
 
-    fn member_count(&self) -> usize {
-        self.service.streams.volumes().host().members().len()
-    }
-
     fn new_topic(
         &self,
         known: &Topics<'_>,
@@ -142,11 +144,16 @@ impl Call<'_> {
             let value = checked.map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
             settings.edit(&config.name, &Edit::Set(value.into()));
         }
-        let most = self.member_count().max(USUAL_REPLICAS);
+        let most = self.service.streams.replication_factor();
+        settings
+            .check_promises(|name| asked.configs.iter().any(|it| it.name == name), most)
+            .map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
         if asked.replication_factor != -1 && !(1..=most as i16).contains(&asked.replication_factor) {
-            let why = format!("the replication factor must be -1, or from 1 to {most}");
+            let why =
+                format!("the replication factor must be -1, or from 1 to {most}: see `quorate replicas`");
             return Err(Refusal::new(Code::INVALID_REPLICATION_FACTOR, why));
         }
+        check_assigned(asked.assignments.iter().map(|it| it.broker_ids.len()), most)?;
         let topic = NewTopic { name: asked.name.clone(), partitions: partitions_of(known, asked)?, settings };
         match known.catalog.check_create(&topic) {
             Err(error) if known.is_confirmed => Err(error.into()),
@@ -211,6 +218,8 @@ impl Call<'_> {
             if asked.assignments.as_ref().is_some_and(|it| it.len() as u32 != partitions - topic.partitions) {
                 return Err(wrong_assignments());
             }
+            let counts = asked.assignments.iter().flatten().map(|it| it.broker_ids.len());
+            check_assigned(counts, self.service.streams.replication_factor())?;
             Ok(CatalogChange::Grow { topic: topic.id, partitions })
         });
         let results = self.change_catalog(changes.collect(), request.validate_only).await;

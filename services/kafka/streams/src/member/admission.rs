@@ -8,7 +8,7 @@
 use core::future::ready;
 use core::sync::atomic::{AtomicUsize, Ordering};
 
-use quorate_kv::{DirectoryEntry, GroupKind};
+use quorate_kv::DirectoryEntry;
 
 use super::Streams;
 use super::routing::Shard;
@@ -75,9 +75,7 @@ impl Streams {
     /// Waits until a shard with a local replica has room for `bytes` of batches. The returned guard reserves
     /// the room, and must be kept until the batches are applied.
     pub(super) async fn admit(&self, id: u32, bytes: usize) -> Result<Counted<'_>, Error> {
-        let directory = self.volumes.host().directory();
-        let found = directory.of_kind(GroupKind::Shard).find(|(_, entry)| entry.id == id);
-        let number = found.and_then(|(name, _)| name.parse().ok()).ok_or(Error::NotHere)?;
+        let number = self.number_of(id)?;
         self.upgrade(id).await?;
         self.wait_for_room(number, bytes, || ready(self.host.query_local(id, &Query::Summary))).await
     }
@@ -92,6 +90,9 @@ impl Streams {
         let shard = self.shard(number).ok().filter(Shard::has_majority).ok_or(Error::Unavailable)?;
         if shard.entry().is_some_and(|entry| !self.volumes.has_space_in(&entry)) {
             return Err(Error::Full);
+        }
+        if self.dates_losses() {
+            shard.query(Query::LastLoss, false).await?;
         }
         let room = self.wait_for_room(number, bytes, || shard.query(Query::Summary, false)).await?;
         Ok((shard.id, room))

@@ -85,6 +85,12 @@ impl Streams {
         self.named(&number.to_string())
     }
 
+    pub(super) fn number_of(&self, id: u32) -> Result<u8, Error> {
+        let directory = self.volumes.host().directory();
+        let found = directory.of_kind(GroupKind::Shard).find(|(_, entry)| entry.id == id);
+        found.and_then(|(name, _)| name.parse().ok()).ok_or(Error::NotHere)
+    }
+
     /// Returns the shards and the catalog that this member believes it leads.
     pub(super) fn led_shards(&self) -> Vec<Shard> {
         let host = self.volumes.host();
@@ -156,9 +162,14 @@ impl Streams {
     pub async fn serve(&self, request: Request) -> Result<Response, Error> {
         match request {
             Request::Query { shard, query, is_linearizable } => {
+                if matches!(query, Query::LastLoss) || is_linearizable && matches!(query, Query::Read { .. })
+                {
+                    self.date_loss(shard).await?;
+                }
                 self.host.query(shard, query, is_linearizable).await.map(Response::Answer)
             }
             Request::Execute { shard, command } => {
+                self.date_loss(shard).await?;
                 if let Command::Append(appends) = &command {
                     self.pace(appends).await;
                 }

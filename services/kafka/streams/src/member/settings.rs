@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::limits::SETTINGS_LEVEL;
 use crate::query::{Answer, Query};
 use crate::settings::cluster::ClusterSettings;
-use crate::settings::{Edit, unmet_in_sync};
+use crate::settings::{Edit, majority};
 use crate::topic::CATALOG;
 
 /// How often a change is tried while other changes get ahead of it.
@@ -47,15 +47,15 @@ impl Streams {
         if self.volumes.host().level() < SETTINGS_LEVEL {
             return Ok(Err("broker settings need release 0.5 on all members: see `quorate upgrade`".into()));
         }
-        let unmet =
-            |it: &ClusterSettings| unmet_in_sync(it.number("min.insync.replicas"), self.replication_factor());
+        let majority = majority(self.replication_factor());
         for _ in 0..ATTEMPTS {
             let old = Arc::clone(&self.catalog().await?.settings);
             let new = &match old.edited(edits, is_replacing) {
                 Ok(new) => new,
                 Err(why) => return Ok(Err(why)),
             };
-            if let (None, Some(majority)) = (unmet(&old), unmet(new)) {
+            let name = "min.insync.replicas";
+            if new.number(name) > majority.into() && edits.iter().any(|it| it.0 == name) {
                 return Ok(Err(format!(
                     "min.insync.replicas can be at most {majority}, which is a majority"
                 )));

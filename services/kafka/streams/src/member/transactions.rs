@@ -4,6 +4,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use quorate_kv::application::{Application, Resource};
 use quorate_volumes::tasks::for_each_concurrent;
 
 use super::routing::Shard;
@@ -11,7 +12,7 @@ use super::{Streams, join_all};
 use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::query::{Answer, Query};
-use crate::topic::{PartitionId, shard_of_group};
+use crate::topic::{PartitionId, SHARDS, shard_of_group};
 use crate::transaction::{ActiveProducer, Enlistment, Marker, Phase, Producer, Step, Ticket, Transaction};
 
 /// How often a shard's leader looks for transactions that have timed out. The leader also waits this long
@@ -89,6 +90,9 @@ impl Streams {
         renews_epoch: bool,
     ) -> Result<Producer, Error> {
         let coordinator = self.coordinator(id)?;
+        if is_commit && self.dates_losses() {
+            coordinator.abort_if_incomplete(producer).await?;
+        }
         let decided = if renews_epoch {
             coordinator.step_with_id(|spare_id| Step::EndAndRenew { producer, is_commit, spare_id }).await?
         } else {
@@ -159,6 +163,25 @@ impl Streams {
         self.shard(number)?.end_orphan(ticket.clone()).await
     }
 
+    /// Ends the active transactions of an application that is being deleted, so that no offsets are pending.
+    ///
+    /// # Errors
+    /// Fails if a shard does not answer.
+    pub async fn end_transactions_of(&self, application: &Application) -> Result<(), Error> {
+        let end_all = |number| async move {
+            let active =
+                ask!(self.shard(number)?, Query::ActiveTransactions, Answer::Transactions(it) => it)?;
+            for (id, it) in active {
+                if application.owns(Resource::Transaction, &id) {
+                    let coordinator = self.coordinator(&id)?;
+                    coordinator.complete(&coordinator.step(Step::Expire(it.number)).await?).await?;
+                }
+            }
+            Ok(())
+        };
+        join_all(0..SHARDS, end_all).await.into_iter().collect()
+    }
+
     pub(super) async fn run_transactions(self) {
         self.for_each_shard(|number| self.watch_transactions_of(number)).await;
     }
@@ -171,6 +194,9 @@ impl Streams {
             let Some(shard) = self.shard(number).ok().filter(|it| self.volumes.host().leads(it.id)) else {
                 continue;
             };
+            // Transactions that begin before a loss is dated are aborted, so that must not wait for a
+            // request.
+            _ = self.date_loss(shard.id).await;
             if let Ok(Answer::Transactions(active)) =
                 self.host.query_local(shard.id, &Query::ActiveTransactions)
                 && !active.is_empty()
@@ -200,6 +226,23 @@ impl Coordinator<'_> {
             Err(Error::NoProducerId) => self.step(step(Some(self.shard.streams.new_producer().await?))).await,
             result => result,
         }
+    }
+
+    /// Aborts the producer's ongoing transaction, and so fences the producer, if a participant may have lost
+    /// some of its writes. Fails unless all participants answer: a silent one may be about to be recovered.
+    async fn abort_if_incomplete(&self, producer: Producer) -> Result<(), Error> {
+        let streams = &self.shard.streams;
+        let known = streams.transaction(self.id).await?.map(|(transaction, _)| transaction);
+        let Some(ongoing) = known.filter(|it| (it.phase, it.producer) == (Phase::Ongoing, producer)) else {
+            return Ok(());
+        };
+        let last_loss_ms = |number| async move { streams.shard(number)?.last_loss_ms().await };
+        for loss_ms in join_all(ongoing.shards, last_loss_ms).await {
+            if ongoing.began_ms < loss_ms? {
+                return self.complete(&self.step(Step::Expire(ongoing.number)).await?).await;
+            }
+        }
+        Ok(())
     }
 
     /// Sends the markers of a transaction that is ending, and records that all participants have them.

@@ -81,7 +81,7 @@ impl<S: Storage> ShardState<S> {
             }
             Command::Import(it) => outcome = Outcome::Each([self.import(&it, time_ms, writes).err()].into()),
             Command::ImportOffsets(offsets) => self.import_offsets(offsets, writes),
-            Command::FinishImports(topic) => self.abort_imported(topic, time_ms, writes),
+            Command::FinishImports(topic) => self.finish_imports(topic, time_ms, writes),
             Command::Copy(range) => outcome = each([range], |it| self.copy(it, time_ms, writes)),
             Command::CopyOffsets { group, offsets } => {
                 outcome = Outcome::CopiedOffsets(self.copy_offsets(&group, offsets, writes));
@@ -102,6 +102,8 @@ impl<S: Storage> ShardState<S> {
                 self.finish_compaction(&done, has_tombstones, time_ms, writes);
             }
             Command::SetLimits(values) => self.set_limits(&values, writes),
+            Command::Upgrade { may_replace } => self.upgrade(may_replace, time_ms, writes),
+            Command::MoveOwned(step) => self.move_owned(&step, writes),
         }
         outcome
     }
@@ -279,6 +281,9 @@ impl<S: Storage> ShardState<S> {
             let cursors = self.keys(&keys::numbered(keys::CURSOR, topic.0), |_| true);
             cursors.into_iter().for_each(|key| writes.remove(key));
             self.cancel_expiries(topic, writes);
+            if self.restored.remove(&topic).is_some() {
+                writes.remove(keys::numbered(keys::RESTORED, topic.0));
+            }
             if self.fences.remove(&topic).is_some() {
                 writes.remove(keys::numbered(keys::FENCE, topic.0));
             }

@@ -6,6 +6,10 @@
 //! | `s` | | the shard's counters |
 //! | `x` | | the ranges of the ids of closed topics |
 //! | `l` | | the limits, from level 7 on |
+//! | `L` | | nothing: the shard follows the rules of level 8 |
+//! | `J` | topic id | the offset at which a restored topic continues, from level 8 on |
+//! | `M` | application id | its latest move into or out of the trash, from level 8 on |
+//! | `T` | application id, a key | that key's value while the application is in the trash, from level 8 on |
 //! | `F` | | the cluster's settings, from level 7 on |
 //! | `G` | topic id, name | since when a consumer group has not used the topic, from level 7 on |
 //! | `f` | topic id | its latest fence, from level 7 on |
@@ -41,6 +45,10 @@ pub const UNSUBSCRIBED: u8 = b'G';
 pub const FENCE: u8 = b'f';
 pub const HEAD: u8 = b'p';
 pub const LIMITS: u8 = b'l';
+pub const UPGRADED: u8 = b'L';
+pub const RESTORED: u8 = b'J';
+pub const OWNER_MOVE: u8 = b'M';
+pub const TRASHED: u8 = b'T';
 pub const PRODUCER: u8 = b'q';
 pub const PAGE: u8 = b'i';
 pub const COUNT: u8 = b'z';

@@ -74,12 +74,12 @@ impl<S: Storage> ShardState<S> {
         self.is_assured(id, producer) || !self.is_crowded(id.topic, PRODUCERS_PER_FREE)
     }
 
-    /// Forgets idle producers. Those of crowded topics expire early: otherwise a program that starts a
-    /// producer for each record would be refused for most of each day.
+    /// Forgets idle producers. Below level 8, those of crowded topics expire early, so their retries can be
+    /// stored twice. Refusing a forgotten producer would not help: clients repeat the batch with a new epoch.
     pub(super) fn expire_producers(&mut self, now_ms: u64, writes: &mut Writes) {
         let mut crowded = Vec::from_iter(self.partitions.keys().map(|id| id.topic));
         crowded.dedup();
-        crowded.retain(|topic| self.is_crowded(*topic, 1));
+        crowded.retain(|topic| !self.is_upgraded && self.is_crowded(*topic, 1));
         let full_ms = self.cluster_settings().number("producer.id.expiration.ms");
         let keeps_open = self.has_limits();
         for (id, Partition { head, .. }) in &mut self.partitions {

@@ -74,6 +74,7 @@ impl<S: Storage> ShardState<S> {
             Query::OldTails { rules, segment_bytes } => Answer::Tails(self.old_tails(rules, *segment_bytes)),
             Query::Unsubscribed { catalog, now_ms } => self.unsubscribed(catalog, *now_ms),
             Query::Limits => Answer::Limits(self.limits.clone()),
+            Query::LastLoss => Answer::LastLoss(self.last_loss_ms()),
             Query::Fences => Answer::Fences(self.fences.values().map(|stored| stored.fence).collect()),
         }
     }

@@ -1,28 +1,44 @@
-//! Keeps a shard from reusing offsets after a recovery.
+//! Keeps a shard from reusing offsets after a *loss*: a recovery, the replacement of a lost shard, or the
+//! restore of a backup.
 //!
-//! A shard that has lost its majority is rebuilt from one replica, which may lack the last writes. Consumers
-//! may have read the lost records, and would skip new records that got the same offsets. So the next batch of
-//! each partition begins at a much higher offset, after a gap. Even before that batch exists, a fetch within
-//! the gap is not out of range.
+//! Consumers may have read the lost records, and would skip new records that got the same offsets. So the
+//! next batch of each partition begins at a much higher offset, after a gap. Even before that batch exists, a
+//! fetch within the gap is not out of range.
+//!
+//! From level 8 on, that offset comes from the cluster's time. No counter would do: a replaced shard knows
+//! nothing of its predecessor, and a backup can be restored twice. The clock stays ahead of a partition that
+//! averages fewer than two million records a second. One that is ahead of the clock skips a fixed step.
 //!
 //! Kafka's leader epochs serve the same purpose, but only for clients that check them.
 
 use quorate_group::Replicated;
 use quorate_kv::{Rebuild, Storage};
 
+use super::keys;
 use super::state::ShardState;
 use super::writes::Writes;
-use crate::catalog::allocate_id;
+use crate::catalog::{IDS_PER_MS, allocate_id};
 use crate::record::build_gap;
 use crate::topic::{PartitionId, TopicId};
 
-/// After a recovery, offsets continue at a multiple of this number. It is greater than the number of records
-/// by which any replica can lag.
+/// Where the clock is of no use, offsets continue at a multiple of this number. It is greater than the number
+/// of records by which any replica can lag.
 pub(super) const OFFSET_STEP: i64 = 1_000_000_000_000;
 
 /// The value of `first_new_topic` after a recovery has rebuilt the shard, until a command with a recent time
 /// determines the real id.
 const UNKNOWN_TOPIC: TopicId = TopicId(u64::MAX);
+
+/// Offsets stay below 2^53, and so exact in JavaScript, until the year 2109.
+const OFFSETS_PER_MS: u64 = 2_048;
+
+/// Returns an offset beyond all that a partition can have had before it lost `count` times what followed
+/// `end_offset`. `time_ms` is later than the losses.
+fn offset_after_losses(end_offset: i64, count: u64, time_ms: Option<u64>) -> i64 {
+    let of_clock = time_ms.and_then(|ms| i64::try_from(ms.checked_mul(OFFSETS_PER_MS)?).ok());
+    let stepped = || (end_offset / OFFSET_STEP + count as i64).saturating_mul(OFFSET_STEP);
+    of_clock.filter(|offset| *offset > end_offset).unwrap_or_else(stepped)
+}
 
 impl<S: Storage> ShardState<S> {
     /// Records that a recovery has rebuilt the shard. This happens at the first timestamped command after the
@@ -40,31 +56,73 @@ impl<S: Storage> ShardState<S> {
         }
     }
 
-    /// Returns the offset that a partition's next record gets, as of the last applied entry.
+    /// Executes [`Upgrade`](crate::Command::Upgrade).
+    pub(super) fn upgrade(&mut self, may_replace: bool, time_ms: u64, writes: &mut Writes) {
+        if core::mem::replace(&mut self.is_upgraded, true) {
+            return;
+        }
+        writes.put([keys::UPGRADED], &true);
+        if may_replace && !self.has_limits() && self.partitions.is_empty() {
+            self.counters.first_new_topic = TopicId(allocate_id(&mut 0, time_ms));
+        }
+    }
+
+    /// Answers [`LastLoss`](crate::Query::LastLoss).
+    pub(super) fn last_loss_ms(&self) -> Option<u64> {
+        self.loss_ms(self.applied_rebuilds())
+    }
+
+    fn applied_rebuilds(&self) -> u64 {
+        Rebuild::count_before(self.store().meta().applied_index)
+    }
+
+    fn loss_ms(&self, rebuilds: u64) -> Option<u64> {
+        let first = self.counters.first_new_topic;
+        let is_known = self.is_upgraded && rebuilds <= self.counters.rebuilds && first != UNKNOWN_TOPIC;
+        is_known.then_some(first.0 / IDS_PER_MS)
+    }
+
+    /// Executes [`FinishImports`](crate::Command::FinishImports). The markers come after the gap, because the
+    /// original topic may have had records at the offsets that follow the backup.
+    pub(super) fn finish_imports(&mut self, topic: TopicId, time_ms: u64, writes: &mut Writes) {
+        if self.is_upgraded && !self.is_closed(topic) && !self.restored.contains_key(&topic) {
+            let ends = self.partitions.range(topic.all_partitions()).map(|(_, it)| it.head.end_offset);
+            let offset = offset_after_losses(ends.max().unwrap_or(0), 1, Some(time_ms));
+            writes.put(keys::numbered(keys::RESTORED, topic.0), &offset);
+            self.restored.insert(topic, offset);
+        }
+        self.abort_imported(topic, time_ms, writes);
+    }
+
+    /// Returns the highest offset that a partition's next record can get, as of the last applied entry.
     pub(super) fn next_offset(&self, id: PartitionId) -> i64 {
-        self.next_offset_after(id, Rebuild::count_before(self.store().meta().applied_index))
+        match self.last_loss_ms() {
+            None if self.is_upgraded => i64::MAX,
+            _ => self.next_offset_after(id, self.applied_rebuilds()),
+        }
     }
 
     fn next_offset_after(&self, id: PartitionId, rebuilds: u64) -> i64 {
-        let (end_offset, passed) = match self.partitions.get(&id) {
-            Some(partition) => (partition.head.end_offset, partition.head.rebuilds),
-            None if id.topic >= self.counters.first_new_topic => (0, self.counters.rebuilds),
-            None => (0, 0),
+        let (end_offset, losses) = match self.partitions.get(&id) {
+            Some(partition) => (partition.head.end_offset, rebuilds.saturating_sub(partition.head.rebuilds)),
+            None if id.topic >= self.counters.first_new_topic => {
+                (0, rebuilds.saturating_sub(self.counters.rebuilds))
+            }
+            // Without a rebuild, the shard has replaced a lost one.
+            None => (0, rebuilds.max(1)),
         };
-        match rebuilds.saturating_sub(passed) as i64 {
-            0 => end_offset,
-            steps => (end_offset / OFFSET_STEP + steps).saturating_mul(OFFSET_STEP),
-        }
+        let least = self.restored.get(&id.topic).map_or(end_offset, |offset| end_offset.max(*offset));
+        if losses == 0 { least } else { offset_after_losses(least, losses, self.loss_ms(rebuilds)) }
     }
 
-    /// Inserts the gap in the offsets before a partition's first batch after a recovery. Otherwise does
-    /// nothing.
+    /// Inserts the gap in the offsets before a partition's first batch after a loss. Otherwise does nothing.
     pub(super) fn skip_lost_offsets(&mut self, id: PartitionId, time_ms: u64, writes: &mut Writes) {
         let rebuilds = self.counters.rebuilds;
-        if self.partitions.get(&id).map_or(0, |partition| partition.head.rebuilds) == rebuilds {
+        let next_offset = self.next_offset_after(id, rebuilds);
+        let reached = self.partitions.get(&id).map_or((0, 0), |it| (it.head.end_offset, it.head.rebuilds));
+        if reached == (next_offset, rebuilds) {
             return;
         }
-        let next_offset = self.next_offset_after(id, rebuilds);
         let head = &mut self.partition_mut(id).head;
         head.rebuilds = rebuilds;
         head.save(id, writes);

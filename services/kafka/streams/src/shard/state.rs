@@ -23,6 +23,7 @@ use super::transactions::Stored;
 use super::writes::Writes;
 use crate::batch::Header;
 use crate::catalog::{Catalog, Fence};
+use crate::command::Disposal;
 use crate::group::Offset;
 use crate::limits::Limits;
 use crate::query::Segment;
@@ -55,7 +56,7 @@ pub(super) struct Counters {
     /// Greater than the id of every producer so far. Only the catalog allocates these ids.
     pub next_producer: u64,
     /// `rebuilds` counts the shard's [rebuilds](super::recovery). Topics with an id of at least
-    /// `first_new_topic` were created after the last rebuild.
+    /// `first_new_topic` were created after the last rebuild, or after the shard replaced a lost one.
     pub rebuilds: u64,
     pub first_new_topic: TopicId,
 }
@@ -91,6 +92,10 @@ pub struct ShardState<S> {
     pub(super) open: BTreeMap<i64, Open>,
     /// `None` while the shard follows the rules of level 6.
     pub(super) limits: Option<Limits>,
+    /// True once the shard follows the rules of level 8.
+    pub(super) is_upgraded: bool,
+    /// The least offset of a new record in each topic that was restored from a backup.
+    pub(super) restored: BTreeMap<TopicId, i64>,
     /// The sum of the producers that each partition remembers.
     pub(super) producer_count: u64,
     /// The sum of the [weights](offset_weight) of all committed offsets.
@@ -174,9 +179,6 @@ impl<S: Storage> ShardState<S> {
         let value = self.value(key).ok_or(KEY)?;
         let partition = || keys::partition_in(key).ok_or(KEY);
         match key[0] {
-            keys::COUNTERS => self.counters = Reader::whole(value)?,
-            keys::CLOSED => self.closed = Reader::whole(value)?,
-            keys::LIMITS => self.limits = Some(Reader::whole(value)?),
             keys::HEAD => {
                 let mut head: Head = Reader::whole(value)?;
                 if self.limits.is_some() {
@@ -199,7 +201,7 @@ impl<S: Storage> ShardState<S> {
                 let end_offset = keys::number_in(key).ok_or(KEY)? as i64;
                 self.partition_mut(partition()?).counts.insert(end_offset, Reader::whole(value)?);
             }
-            keys::CURSOR => {}
+            keys::CURSOR | keys::TRASHED => {}
             keys::BATCH => {
                 let (time, batch) = value.split_first_chunk::<TIME_BYTES>().ok_or(KEY)?;
                 let header = Header::parse(batch).ok_or(Malformed("shard: batch"))?;
@@ -226,6 +228,22 @@ impl<S: Storage> ShardState<S> {
                 let stored: StoredFence = Reader::whole(value)?;
                 self.fences.insert(stored.fence.topic, stored);
             }
+            _ => self.load_shared(key, value)?,
+        }
+        Ok(())
+    }
+
+    /// Loads a key that concerns the whole shard or a whole topic.
+    fn load_shared(&mut self, key: &[u8], value: Bytes) -> Result<(), Malformed> {
+        match key[0] {
+            keys::COUNTERS => self.counters = Reader::whole(value)?,
+            keys::CLOSED => self.closed = Reader::whole(value)?,
+            keys::LIMITS => self.limits = Some(Reader::whole(value)?),
+            keys::UPGRADED => self.is_upgraded = true,
+            keys::RESTORED => {
+                self.restored.insert(TopicId(keys::number_in(key).ok_or(KEY)?), Reader::whole(value)?);
+            }
+            keys::OWNER_MOVE => _ = Reader::whole::<(u64, Disposal)>(value)?,
             _ => self.load_catalog(key, value)?,
         }
         Ok(())
@@ -266,6 +284,8 @@ impl<S: Storage> Replicated for ShardState<S> {
             active: BTreeMap::new(),
             open: BTreeMap::new(),
             limits: None,
+            is_upgraded: false,
+            restored: BTreeMap::new(),
             producer_count: 0,
             offset_bytes: 0,
             offset_bytes_by_group: BTreeMap::new(),
@@ -294,6 +314,7 @@ impl<S> PartialEq for ShardState<S> {
             && (self.producer_count, self.offset_bytes) == (other.producer_count, other.offset_bytes)
             && self.offset_bytes_by_group == other.offset_bytes_by_group
             && (&self.limits, &self.fences) == (&other.limits, &other.fences)
+            && (self.is_upgraded, &self.restored) == (other.is_upgraded, &other.restored)
     }
 }
 

@@ -185,6 +185,23 @@ impl<S: Storage> ShardState<S> {
             {
                 return Err(Error::TransactionFenced);
             }
+            // The recovery may have lost later epochs, and a transaction that the producer takes for ongoing.
+            (
+                Some((it, _)),
+                Step::Enlist { .. }
+                | Step::End { .. }
+                | Step::EndAndRenew { .. }
+                | Step::Init { current: Some(_), .. },
+            ) if self.has_lost_epochs(&it) => {
+                return Err(Error::TransactionFenced);
+            }
+            (Some((it, enlisted)), Step::Init { timeout_ms, spare_id, .. })
+                if self.has_lost_epochs(&it) && !it.phase.is_active() =>
+            {
+                let producer = Producer { id: spare_id.ok_or(Error::NoProducerId)?, epoch: 0 };
+                let first = self.first_transaction(producer, timeout_ms);
+                (Transaction { writer: it.producer, number: it.number, ..first }, enlisted)
+            }
             (Some(mut stored), step) => advance(&mut stored, step, time_ms).map(|()| stored)?,
             (None, Step::Init { .. })
                 if self.count(keys::TRANSACTION) >= self.limit(Limit::TransactionalIds) =>
@@ -193,18 +210,27 @@ impl<S: Storage> ShardState<S> {
             }
             (None, Step::Init { timeout_ms, spare_id, .. }) => {
                 let producer = Producer { id: spare_id.ok_or(Error::NoProducerId)?, epoch: 0 };
-                let first = Transaction { producer, writer: producer, timeout_ms, ..Transaction::default() };
-                (first, BTreeSet::new())
+                (self.first_transaction(producer, timeout_ms), BTreeSet::new())
             }
             (None, _) => return Err(Error::UnknownProducer),
         };
         stored.0.changed_ms = time_ms;
-        if !self.active.contains_key(&id) {
+        if !self.is_upgraded && !self.active.contains_key(&id) {
             stored.0.rebuilds = self.counters.rebuilds;
         }
         writes.put(keys::transaction(&id), &stored);
         self.track_transaction(id, &stored.0);
         Ok(stored.0)
+    }
+
+    fn first_transaction(&self, producer: Producer, timeout_ms: u32) -> Transaction {
+        let rebuilds = self.counters.rebuilds;
+        Transaction { producer, writer: producer, timeout_ms, rebuilds, ..Transaction::default() }
+    }
+
+    /// Returns true if the producer's id dates from before a recovery. Only a new id can continue.
+    fn has_lost_epochs(&self, transaction: &Transaction) -> bool {
+        self.is_upgraded && transaction.rebuilds < self.counters.rebuilds
     }
 
     fn predates_rebuild(&self, transaction: &Transaction) -> bool {

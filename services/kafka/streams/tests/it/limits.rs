@@ -56,6 +56,23 @@ fn a_topic_with_too_many_producers_costs_other_topics_nothing() {
 }
 
 #[test]
+fn a_crowded_topic_recognizes_a_retry_after_two_hours_only_from_level_8_on() {
+    for (level, expected) in [(7, 70), (8, 0)] {
+        let mut runner = Runner::new(0, None);
+        runner.cluster.world().level = level;
+        let streams = runner.cluster.member(1);
+        let (shard, id) = runner.create("t", 1, &[]).partition(0).unwrap();
+        runner.run(streams.set_limits(vec![(Limit::Producers, 80)])).unwrap();
+        runner.run(streams.append((0..70).map(|producer| (shard, first_batch(id, producer))).collect()));
+        runner.cluster.world().ahead_ms.values_mut().for_each(|ms| *ms += 2 * EARLY_PRODUCER_EXPIRY_MS);
+        runner.pass(10 * SWEEP_MS);
+        let retried = runner.run(streams.append(vec![(shard, first_batch(id, 0))]));
+        assert_eq!(retried[0].unwrap().base_offset, expected);
+        runner.cluster.world().check_restores();
+    }
+}
+
+#[test]
 fn a_producer_is_kept_during_its_transaction() {
     let shard = &mut Shard::new();
     shard.apply(0, Command::SetLimits(Vec::new()));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_api::proto::quorate as pb;
 use quorate_kafka::messages::describe_configs;
 use quorate_kafka::messages::metadata::{Response as Metadata, ResponseTopic};
-use quorate_streams::settings::{true_value, words};
+use quorate_streams::settings::{self, true_value, words};
 
 use super::{Follower, Task};
 use crate::failure::{Failure, Result, check, of_call};
@@ -165,7 +165,9 @@ impl Follower {
             settings: wanted.clone().into_iter().map(setting).collect(),
         };
         let mut omitted = self.client.read(&request).await.map_err(of_call)?.omitted;
-        omitted.extend(wanted.iter().filter_map(|(name, value)| {
+        // The member has named the promises that it has lowered.
+        let limits = wanted.iter().filter(|(name, _)| !settings::Settings::PROMISES.contains(&name.as_str()));
+        omitted.extend(limits.filter_map(|(name, value)| {
             Some(format!("{name} is {} here, not {value}", true_value(name, value)?))
         }));
         self.settings.insert(name.clone(), wanted);

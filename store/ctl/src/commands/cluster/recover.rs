@@ -169,9 +169,8 @@ fn of_topics(plan: &pb::RecoverResponse) -> Vec<&'static str> {
     let mut lines = Vec::new();
     if has("shard", Fate::Rebuilt) {
         lines.push(
-            "The partitions of these shards continue at the next multiple of 1,000,000,000,000, so that no new \
-             record gets the offset of a lost one. Stop transactional producers before the recovery, \
-             or they may commit transactions that have lost records",
+            "The partitions of these shards continue at much higher offsets, so that no new record gets the \
+             offset of a lost one. Their transactional producers are fenced, and must start again",
         );
     }
     if has("shard", Fate::Lost) {

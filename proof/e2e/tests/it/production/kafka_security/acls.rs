@@ -120,18 +120,19 @@ pub fn check_refusals(root: &mut Connection) {
 pub fn check_other_roles(machine: &Machine, root: &mut Connection) {
     for line in [
         "role add shared",
-        "role grant-permission shared read kafka/to --prefix",
-        "role grant-permission shared write kafka/transaction/a kafka/transaction/m",
+        "role grant-acl shared read topic/*",
+        "role grant-acl shared write transaction/a*",
+        "role grant-permission shared readwrite kafka/ --prefix",
         "user grant-role alice shared",
     ] {
         machine.ok(line);
     }
-    let range = "Write transaction keys [kafka/transaction/a, kafka/transaction/m)";
-    assert_eq!(list(root, "alice", None), ["Read topic *", range]);
+    let other = "Write transaction a*";
+    assert_eq!(list(root, "alice", None), ["Read topic *", other]);
     assert_fails(remove(root, "alice Read topic *"), "the role shared");
     assert_eq!(add(root, "alice Write topic *"), Ok(()));
     assert_fails(remove(root, "alice Any topic *"), "the role shared");
-    assert_eq!(list(root, "alice", None), ["Read topic *", range]);
+    assert_eq!(list(root, "alice", None), ["Read topic *", other]);
     machine.ok("user delete alice");
     machine.ok("user add alice:another");
     assert_fails(add(root, "alice Read topic t"), "the role kafka-acls.alice exists");

@@ -44,7 +44,7 @@ pub enum Kind {
 /// Where a right is stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Source {
-    /// A role's permission to read the key `kafka/FOLDER/NAME`.
+    /// A role's ACL to read `FOLDER/NAME`.
     Read(&'static str),
     Write(&'static str),
     Grant(Privilege),

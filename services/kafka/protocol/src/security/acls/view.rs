@@ -39,44 +39,15 @@ impl Pattern {
         self.prefix().map_or(self.name == name, |prefix| name.starts_with(prefix))
     }
 
-    fn range(&self, folder: &str) -> KeyRange {
-        let key = format!("kafka/{folder}/{}", self.prefix().unwrap_or(&self.name));
-        let mut end = if self.prefix().is_some() { key.clone().into_bytes() } else { Vec::new() };
-        if let Some(last) = end.last_mut() {
-            // No byte of UTF-8 is 255.
-            *last += 1;
-        }
-        KeyRange { key: key.into(), end: end.into() }
-    }
-
-    /// Returns the range of an ACL, which gives no right to keys.
     fn acl(&self, folder: &str) -> KeyRange {
-        KeyRange::acl(self.range(folder).key, self.prefix().is_some())
+        let key = format!("kafka/{folder}/{}", self.prefix().unwrap_or(&self.name));
+        KeyRange::acl(key.into(), self.prefix().is_some())
     }
 
-    /// Returns the names that a range covers in a folder. A range that is neither a name nor a prefix must
-    /// not be hidden from an audit, so its bounds are shown as a name.
+    /// Returns the names that an ACL covers in a folder.
     fn of_range(range: &KeyRange, folder: &str) -> Option<Pattern> {
-        let all = Pattern::literal(WILDCARD);
-        let whole = all.range(folder);
-        if range.is_acl() {
-            let name = String::from_utf8_lossy(range.key.strip_prefix(&whole.key[..])?);
-            return [Pattern::literal(&name), Pattern::prefixed(&name)]
-                .into_iter()
-                .find(|it| it.acl(folder) == *range);
-        }
-        if range.contains(&whole.key) && (range.end[..] == [0] || range.end >= whole.end) {
-            return Some(all);
-        }
-        if !range.contains(&whole.key) && !whole.contains(&range.key) {
-            return None;
-        }
-        let name = String::from_utf8_lossy(range.key.get(whole.key.len()..).unwrap_or_default());
-        let bounds = || format!("keys [{}, {})", range.key.escape_ascii(), range.end.escape_ascii());
-        let exact = [Pattern::literal(&name), Pattern::prefixed(&name)]
-            .into_iter()
-            .find(|it| it.range(folder) == *range);
-        Some(exact.unwrap_or_else(|| Pattern::literal(&bounds())))
+        let name = String::from_utf8_lossy(range.key.strip_prefix(format!("kafka/{folder}/").as_bytes())?);
+        [Pattern::literal(&name), Pattern::prefixed(&name)].into_iter().find(|it| it.acl(folder) == *range)
     }
 }
 
@@ -127,7 +98,10 @@ pub fn read(auth: &Auth, is_wanted: impl Fn(&str) -> bool) -> View<'_> {
     for (name, user) in auth.users().filter(|(name, _)| is_wanted(name)) {
         for role in user.roles.iter().map(|it| &**it).filter(|it| *it != ROOT) {
             for permission in auth.role(role).unwrap_or_default() {
-                add_permission(&mut view, name, role, permission);
+                add_permission(&mut view, name, role, permission, role == own_role(name));
+            }
+            for permission in &auth.implied_acls(role) {
+                add_permission(&mut view, name, role, permission, false);
             }
         }
     }
@@ -140,7 +114,13 @@ pub fn read(auth: &Auth, is_wanted: impl Fn(&str) -> bool) -> View<'_> {
     view
 }
 
-fn add_permission<'a>(view: &mut View<'a>, user: &str, role: &'a str, permission: &Permission) {
+fn add_permission<'a>(
+    view: &mut View<'a>,
+    user: &str,
+    role: &'a str,
+    permission: &Permission,
+    is_removable: bool,
+) {
     for kind in Kind::ALL {
         for rule in kind.rules(false) {
             let folder = match rule.source {
@@ -149,7 +129,6 @@ fn add_permission<'a>(view: &mut View<'a>, user: &str, role: &'a str, permission
                 _ => continue,
             };
             let Some(pattern) = Pattern::of_range(&permission.range, folder) else { continue };
-            let is_removable = role == own_role(user) && permission.range.is_acl();
             let held = view.entry(Binding { kind, pattern, user: user.into() }).or_default();
             if is_removable {
                 held.removable |= rule.allows;

@@ -11,7 +11,7 @@ use quorate_protocol::layout;
 
 use super::Values::{self, Boolean, Int, ListOf, Long, OneOf};
 use super::{Edit, Setting, setting, true_value};
-use crate::limits::{MAX_MEMBERS, MAX_OFFSET_METADATA_BYTES, MAX_PARTITIONS};
+use crate::{MAX_MEMBERS, MAX_OFFSET_METADATA_BYTES, MAX_PARTITIONS};
 
 /// The settings that give topics no default, or that differ from the topic's in unit or default. An empty
 /// default stands for Kafka's null.
@@ -111,7 +111,7 @@ pub fn find(name: &str) -> Option<Setting> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterSettings {
     /// The number of changes so far.
-    pub(crate) version: u64,
+    pub version: u64,
     values: BTreeMap<String, String>,
 }
 
@@ -142,7 +142,7 @@ impl ClusterSettings {
         self.number("num.partitions") as u32
     }
 
-    pub(crate) fn offset_expiry_ms(&self) -> u64 {
+    pub fn offset_expiry_ms(&self) -> u64 {
         self.number("offsets.retention.minutes").saturating_mul(60_000)
     }
 
@@ -199,7 +199,7 @@ impl ClusterSettings {
     }
 
     /// Returns the defaults that have been set for topics, in the names and units of topic settings.
-    pub(crate) fn topic_defaults(&self) -> BTreeMap<String, String> {
+    pub fn topic_defaults(&self) -> BTreeMap<String, String> {
         let defaults = SYNONYMS.iter().filter_map(|(topic, names)| {
             let (name, value) = names.iter().find_map(|name| self.values.get_key_value(*name))?;
             let value = match (name.rsplit('.').next(), value.parse::<u32>().map(u64::from)) {

@@ -1,8 +1,15 @@
 //! The settings of a topic, under Kafka's names.
 //!
-//! All of Kafka's settings are accepted, because frameworks set them automatically. Each one has a method of
+//! All of Kafka's settings are known, because frameworks set them automatically. Each one has a method of
 //! [`Settings`], or always holds, or tunes Kafka's files, or is [reported](Settings::reported) with the value
-//! that holds instead. A setting that a topic lacks is inherited from the [`cluster`].
+//! that holds instead, or is [refused](Settings::check_promises). A setting that a topic lacks is inherited
+//! from the [`cluster`].
+//!
+//! The tests are in `quorate-streams`, which applies the settings.
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
 
 pub mod cluster;
 mod unmet;
@@ -16,10 +23,19 @@ use core::fmt;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
-use crate::limits::MAX_BATCH_BYTES;
-pub use crate::topic::is_internal_topic;
-pub use unmet::true_value;
-pub(crate) use unmet::unmet_in_sync;
+pub use unmet::{majority, true_value};
+
+/// The maximum number of partitions of all topics together.
+pub const MAX_PARTITIONS: u32 = 20_000;
+
+/// The maximum size of a batch, whatever the topic's `max.message.bytes` says.
+pub const MAX_BATCH_BYTES: usize = 8 << 20;
+
+/// The maximum number of members of one consumer group.
+pub const MAX_MEMBERS: usize = 2_000;
+
+/// The maximum length of the text that a consumer commits with an offset.
+pub const MAX_OFFSET_METADATA_BYTES: usize = 4_096;
 
 const MAX_VALUE_BYTES: usize = 256;
 
@@ -199,7 +215,7 @@ impl Edit {
 pub struct Settings {
     own: BTreeMap<String, String>,
     /// The cluster's defaults. The catalog fills them in, so they are as current as the topic's own settings.
-    pub(crate) inherited: Arc<BTreeMap<String, String>>,
+    pub inherited: Arc<BTreeMap<String, String>>,
 }
 
 impl Settings {
