@@ -11,6 +11,7 @@ mod enrollment;
 mod erasure;
 mod events;
 mod grants;
+mod groups;
 mod isolation;
 mod kafka_security;
 mod machine;

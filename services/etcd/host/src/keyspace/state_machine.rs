@@ -63,6 +63,13 @@ impl KindHost for KeyspaceReplica {
                     self.authenticator.replace(state.auth());
                     have_rights_changed = true;
                 }
+                // A new level can convert permissions.
+                Output::Executed(Executed { request, .. }, _)
+                    if matches!(request.command, Command::Level(_)) =>
+                {
+                    self.authenticator.replace(state.auth());
+                    have_rights_changed = true;
+                }
                 _ => {}
             }
         }
