@@ -156,3 +156,7 @@ pub const CACHE_FLOW_CONTROL: u32 = 7;
 
 /// Virtual hosts exist, and members relay AMQP connections to each other.
 pub const VIRTUAL_HOSTS: u32 = 7;
+
+/// Virtual hosts deliver by the time of each request, move messages in one command, and keep waiting dead
+/// letters and what a dismissed client had.
+pub const QUEUE_SAFEGUARDS: u32 = 8;

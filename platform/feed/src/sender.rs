@@ -46,6 +46,7 @@ pub struct Sender<C> {
     phase: Phase,
     /// The commands that are in no entry yet.
     waiting: FairQueue<C>,
+    preamble: Option<C>,
     /// The entries after number `applied`.
     in_flight: VecDeque<InFlight>,
     in_flight_bytes: usize,
@@ -56,7 +57,7 @@ pub struct Sender<C> {
     doublings: u32,
 }
 
-impl<C: Encode> Sender<C> {
+impl<C: Clone + Encode> Sender<C> {
     /// `nonce` must be random, because it must differ from those of the member's earlier senders. `feeds` may
     /// be outdated. Entries are repeated after `timeout_ticks` without progress.
     pub fn new(member: NodeId, nonce: u64, feeds: &Feeds, timeout_ticks: u32) -> Self {
@@ -65,6 +66,7 @@ impl<C: Encode> Sender<C> {
             nonce,
             phase: Phase::Opening,
             waiting: FairQueue::default(),
+            preamble: None,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             applied: 0,
@@ -99,6 +101,11 @@ impl<C: Encode> Sender<C> {
         if self.phase != Phase::Ended {
             self.waiting.push(connection, command, bytes);
         }
+    }
+
+    /// Sets a small command with which each new entry begins, such as the present time.
+    pub fn set_preamble(&mut self, command: Option<C>) {
+        self.preamble = command;
     }
 
     /// Returns the encoded entries that the member must now propose, in this order.
@@ -188,6 +195,9 @@ impl<C: Encode> Sender<C> {
         }
         if commands.is_empty() {
             return None;
+        }
+        if let Some(preamble) = &self.preamble {
+            commands.insert(0, preamble.clone());
         }
         let number = self.applied + self.in_flight.len() as u64 + 1;
         let entry = Writer::whole(&Entry::Commands { feed: self.id, number, commands });

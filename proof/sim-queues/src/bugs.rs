@@ -57,7 +57,7 @@ fn with_consumer_forgotten(command: Command) -> impl Iterator<Item = Command> {
 
 fn alter_commands(plant: Plant, commands: &mut [Command]) {
     let is_publish = |command: &Command| matches!(command.action, Action::Publish { .. });
-    if let (Plant::PublishesSwapped, [first, second]) = (plant, &mut *commands)
+    if let (Plant::PublishesSwapped, [.., first, second]) = (plant, &mut *commands)
         && is_publish(first)
         && is_publish(second)
     {

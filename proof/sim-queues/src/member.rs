@@ -5,19 +5,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Bytes, BytesMut};
 use quorate_amqp::{Connection, ConnectionKey, Handshake, Identity, Multiplexer, Settings, Step};
 use quorate_feed::FeedId;
+use quorate_group::Replicated;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Writer;
-use quorate_queues::{Entry, MessageId, Output};
+use quorate_queues::{Entry, MessageId, Output, QUEUE_SAFEGUARDS};
 use quorate_sim_nodes::node::service::Cx;
 
 use crate::bugs;
 use crate::frames::Requests;
-use crate::replica::State;
+use crate::replica::{State, now};
 
 /// The leader ends a feed after this many election timeouts of silence. The server waits for longer, but then
 /// few runs would have such a timeout.
 pub const FEED_ELECTION_TIMEOUTS: u32 = 4;
 const LEADERLESS_ELECTION_TIMEOUTS: u32 = 2;
+
+/// A run without mixed releases has no level. Its virtual host gets the newest after this many election
+/// timeouts, while clients work.
+const UPGRADE_ELECTION_TIMEOUTS: u64 = 4;
+
+const CLOCK_SKEW_MS: u64 = 1_500;
 
 struct Socket {
     key: ConnectionKey,
@@ -182,6 +189,19 @@ impl Member {
                 multiplexer.submit(*key, actions);
             }
         }
-        self.multiplexer.as_mut().map(Multiplexer::poll).unwrap_or_default()
+        let Some(multiplexer) = &mut self.multiplexer else { return Vec::new() };
+        let can_use_safeguards = match cx.env.swarm.mixed {
+            true => state.store().meta().level >= QUEUE_SAFEGUARDS,
+            false => cx.env.now >= UPGRADE_ELECTION_TIMEOUTS * cx.env.swarm.election_us(),
+        };
+        // The clocks of two in three members are ahead, which must cost no message.
+        let skew_ms = cx.process.id().0 % 3 * CLOCK_SKEW_MS;
+        let now_ms = Some(now(cx).wall_us / 1_000).filter(|now_ms| can_use_safeguards && *now_ms != 0);
+        multiplexer.set_time(now_ms.map_or(0, |now_ms| now_ms + skew_ms));
+        let mut entries = multiplexer.poll();
+        if can_use_safeguards && !state.has_safeguards() && !entries.is_empty() {
+            entries.insert(0, Writer::whole(&Entry::Level(QUEUE_SAFEGUARDS)));
+        }
+        entries
     }
 }

@@ -6,7 +6,7 @@ use quorate_group::machine::{self, Content, Input};
 use quorate_group::{Now, Replicated};
 use quorate_kv::{MemoryStorage, Principal};
 use quorate_protocol::NodeId;
-use quorate_queues::{Output, Report, VirtualHost, VirtualHostKind};
+use quorate_queues::{Entry, Output, Report, VirtualHost, VirtualHostKind};
 use quorate_sim_base::base::env::Env;
 use quorate_sim_base::plant::{Plant, is_planted};
 use quorate_sim_nodes::node::first_group::{Command, FirstGroup, marked};
@@ -41,7 +41,7 @@ fn running(member: NodeId, feed_timeout_ticks: u32) -> Running<Kind> {
     Running::new(FirstGroup(VirtualHostKind::new(name("/"), member, feed_timeout_ticks)))
 }
 
-fn now(cx: &Cx<'_>) -> Now {
+pub fn now(cx: &Cx<'_>) -> Now {
     let wall_us = if cx.process.ticks < TICKS_WITHOUT_TIME { 0 } else { START_US + cx.env.now };
     Now { wall_us, ..cx.process.now() }
 }
@@ -114,6 +114,9 @@ impl VirtualHostService {
             );
         }
         if let Content::Command(Command::Own(own)) = &mut entry.content {
+            if is_first && matches!(own, Entry::Resume { .. }) {
+                cx.env.stats.count_named("entries that resume commands with the time", 1);
+            }
             bugs::alter_entry(own, self.state().feeds());
         }
         let mut outputs = Vec::new();

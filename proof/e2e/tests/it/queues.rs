@@ -10,6 +10,7 @@ mod definitions;
 mod failover;
 mod limits;
 mod load;
+mod losses;
 mod management;
 mod members;
 mod outages;

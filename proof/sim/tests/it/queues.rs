@@ -20,6 +20,7 @@ fn the_first_seeds_violate_no_property_and_reach_the_rare_cases() {
     for name in [
         "dead letters",
         "entries that leave deferred commands",
+        "entries that resume commands with the time",
         "feeds ended by the leader",
         "feeds given up for a snapshot",
         "feeds given up without a leader",

@@ -2,6 +2,7 @@
 
 mod definitions;
 mod policies;
+mod releases;
 #[cfg(test)]
 mod tests;
 
@@ -9,7 +10,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use quorate_api::proto::quorate as pb;
-use quorate_cli::{Context, counted, escaped};
+use quorate_cli::{Context, counted, escaped, incomplete};
 use quorate_client::ClientError;
 use quorate_client::progress::Progress;
 use serde_json::json;
@@ -54,19 +55,30 @@ impl Import {
         let plan = Plan::parse(&read(&self.file)?, name, self.from.as_deref());
         let mut plan =
             plan.map_err(|why| ClientError::Input(escaped(&format!("{}: {why}", self.file.display()))))?;
-        if !plan.unsupported.is_empty() && !self.skip_unsupported {
-            return Err(ClientError::Input(refusal(&plan.unsupported)));
-        }
+        self.refuse_unsupported(&plan)?;
         plan.definitions.defaults.iter_mut().for_each(|it| it.force = self.force);
         let context = &context.without_end();
         let existing = context.client.read(&pb::VirtualHostListRequest { usage: false }).await?.virtual_hosts;
-        if !existing.iter().any(|it| it.name == name) {
-            context.client.write(&pb::VirtualHostCreateRequest { name: name.into(), settings: None }).await?;
-        }
+        let create = pb::VirtualHostCreateRequest { name: name.into(), settings: None };
+        let target = match existing.into_iter().find(|it| it.name == name) {
+            Some(found) => found,
+            None => {
+                context.client.write(&create).await?.virtual_host.ok_or_else(|| incomplete("virtual host"))?
+            }
+        };
+        plan.check_replicas(target.replicas.len());
+        self.refuse_unsupported(&plan)?;
         define(context, name, plan.definitions.clone()).await?;
         let mut kept = Vec::from_iter(defaults::read(context, name).await?.into_iter().map(|it| it.prefix));
         kept.retain(|prefix| !plan.definitions.defaults.iter().any(|it| it.prefix == *prefix));
         report(context, name, &plan, &kept)
+    }
+
+    fn refuse_unsupported(&self, plan: &Plan) -> Result<(), ClientError> {
+        if plan.unsupported.is_empty() || self.skip_unsupported {
+            return Ok(());
+        }
+        Err(ClientError::Input(refusal(&plan.unsupported)))
     }
 }
 

@@ -142,7 +142,9 @@ async fn move_messages(context: &Context, mut request: pb::QueueMoveRequest) -> 
         let explain = |error| match moved {
             0 => error,
             _ => {
-                ClientError::Explained(Box::new(error), format!("{} moved before", counted(moved, "message")))
+                let progress =
+                    format!("{} moved before, and {} left", counted(moved, "message"), wanted - moved);
+                ClientError::Explained(Box::new(error), progress)
             }
         };
         let messages = context.client.write(&request).await.map_err(explain)?.messages;

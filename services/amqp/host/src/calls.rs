@@ -20,7 +20,7 @@ use crate::{blocking, directory, operator};
 
 const MAX_QUEUES: usize = 1_000;
 const MAX_BINDINGS: usize = 1_000;
-const MAX_MOVED_MESSAGES: usize = 1_000;
+const MAX_MOVED_MESSAGES: u32 = 1_000;
 const MAX_PEEKED_MESSAGES: usize = 100;
 const MAX_PEEKED_BODY_BYTES: usize = 64 << 10;
 
@@ -124,13 +124,7 @@ pub(crate) async fn answer(
             operator::publish(&host, message).await.map(|()| Response::Done)
         }
         Request::Move { from, to, count } => {
-            // A message that is got and then not moved would count as redelivered.
-            let fitting = |state: &VirtualHost<Store>| {
-                take(&mut state.peek(&from), MAX_MOVED_MESSAGES.min(count as usize), |(it, _)| it.size())
-                    .len()
-            };
-            let count = read(&host, fitting).await?;
-            operator::move_messages(&host, from, to, count).await.map(Response::Moved)
+            operator::move_messages(&host, from, to, count.min(MAX_MOVED_MESSAGES)).await.map(Response::Moved)
         }
         Request::Import { step, bytes } => match host.import(step, bytes).await {
             Ok(outcome) => Ok(Response::Imported(outcome)),

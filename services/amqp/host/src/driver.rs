@@ -73,6 +73,8 @@ struct Driver<'a> {
     last_used: Instant,
     /// The feeds whose members were gone at the last report.
     orphans: Vec<FeedId>,
+    /// The virtual host was below the cluster's level at the last check.
+    lacks_level: bool,
 }
 
 impl<'a> Driver<'a> {
@@ -88,6 +90,7 @@ impl<'a> Driver<'a> {
             leaderless_since: None,
             last_used: Instant::now(),
             orphans: Vec::new(),
+            lacks_level: false,
         }
     }
 
@@ -102,6 +105,7 @@ impl<'a> Driver<'a> {
                 if is_new {
                     multiplexer.on_new_leader();
                 }
+                multiplexer.set_time(if self.host.can_use_safeguards() { self.host.now_ms() } else { 0 });
                 multiplexer.poll()
             };
             let Some(entries) = self.host.feed.with(poll) else { return };
@@ -125,6 +129,7 @@ impl<'a> Driver<'a> {
             sleep(PACING_INTERVAL).await;
             self.tick_if_due();
         }
+        self.lacks_level = self.lacks_level && self.host.raise_level();
         replica.orderer().propose(entries);
     }
 
@@ -138,6 +143,7 @@ impl<'a> Driver<'a> {
             Ok(block_reason) => block_reason,
             Err(why) => return self.host.feed.abandon(why),
         };
+        self.lacks_level = self.host.raise_level();
         let open_feed = self.host.feed.with(|connections| {
             connections.multiplexer.tick();
             connections.set_block_reason(block_reason);

@@ -71,6 +71,23 @@ fn entries_are_those_of_level_7() {
 }
 
 #[test]
+fn further_entries_are_those_of_level_8() {
+    let actions = [
+        Action::Time { now_ms: 1 },
+        Action::Dismiss,
+        Action::Move { channel: 2, from: name("a"), to: name("b"), count: 3 },
+    ];
+    let entries = [Entry::Level(8), Entry::Resume { now_ms: 1 }, Entry::Arrivals(vec![(2, 3)])];
+    let in_entry = |action| {
+        let commands = vec![Command { connection: 4, action }];
+        Entry::Feed(quorate_feed::Entry::Commands { feed: FEED, number: 3, commands })
+    };
+    assert!(actions.clone().map(in_entry).iter().chain(&entries).all(|entry| entry.level() == 8));
+    check("tests/encodings/actions-level-8.txt", &Form::of(variant), actions);
+    check("tests/encodings/entries-level-8.txt", &Form::of(variant), entries);
+}
+
+#[test]
 fn calls_are_those_of_level_7() {
     let requests = [
         Request::Report(FEED),

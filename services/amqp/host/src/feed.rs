@@ -34,7 +34,7 @@ pub struct Feed {
 enum Phase {
     #[default]
     Unused,
-    InUse(Connections),
+    InUse(Box<Connections>),
     /// The replica or its member stops, for this reason.
     Closed(&'static str),
 }
@@ -65,6 +65,8 @@ pub struct Link {
     pub host: Arc<VirtualHostReplica>,
     key: ConnectionKey,
     mailbox: Arc<Mailbox>,
+    /// The member ends the connection, for no fault of its client.
+    pub is_dismissed: bool,
 }
 
 impl Feed {
@@ -79,7 +81,8 @@ impl Feed {
             return;
         }
         let mut phase = self.phase.lock();
-        if let Phase::InUse(Connections { multiplexer, mailboxes, .. }) = &mut *phase {
+        if let Phase::InUse(connections) = &mut *phase {
+            let Connections { multiplexer, mailboxes, .. } = &mut **connections;
             for (key, event) in outputs.into_iter().filter_map(|output| multiplexer.on_output(output)) {
                 mailboxes.get(&key).inspect(|mailbox| mailbox.push(event));
             }
@@ -164,18 +167,18 @@ impl Link {
                     let member = NodeId(host.replica.member());
                     let timeout_ticks = repeat_ticks(host.replica.node.config.election_timeout_ms);
                     let multiplexer = Multiplexer::new(member, entropy(), state.feeds(), timeout_ticks);
-                    *phase = Phase::InUse(Connections {
+                    *phase = Phase::InUse(Box::new(Connections {
                         multiplexer,
                         mailboxes: BTreeMap::new(),
                         block_reason: None,
-                    });
+                    }));
                 }
                 Phase::InUse(connections) => {
                     let key = connections.multiplexer.add_connection();
                     let mailbox = Arc::new(Mailbox::default());
                     mailbox.mail.lock().block_reason = connections.block_reason;
                     connections.mailboxes.insert(key, Arc::clone(&mailbox));
-                    return Ok(Link { host: Arc::clone(host), key, mailbox });
+                    return Ok(Link { host: Arc::clone(host), key, mailbox, is_dismissed: false });
                 }
             }
         }
@@ -208,7 +211,11 @@ impl Drop for Link {
     fn drop(&mut self) {
         self.host.feed.with(|connections| {
             connections.mailboxes.remove(&self.key);
-            connections.multiplexer.remove_connection(self.key);
+            if self.is_dismissed && self.host.can_use_safeguards() {
+                connections.multiplexer.submit(self.key, [Action::Dismiss]);
+            } else {
+                connections.multiplexer.remove_connection(self.key);
+            }
         });
         self.host.feed.changed.notify_one();
     }

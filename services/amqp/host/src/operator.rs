@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_amqp::Event;
-use quorate_amqp_wire::method::{BasicGet, BasicQos, ChannelOpen, ConfirmSelect, QueueDeclare, TxSelect};
-use quorate_amqp_wire::{Method, ShortString};
-use quorate_queues::{Action, Delivery, Message, Operation, Reply, Settlement};
+use quorate_amqp_wire::method::{BasicQos, ChannelOpen, ConfirmSelect};
+use quorate_amqp_wire::{Method, ReplyCode, ShortString};
+use quorate_queues::{Action, DefaultsChange, Message, PRECEDENCE, Reply, check_protections};
 use tokio::time::{Instant, timeout_at};
 
 use crate::feed::Link;
@@ -14,9 +14,6 @@ use crate::replica::VirtualHostReplica;
 use crate::requests::{Definition, Error};
 
 const CHANNEL: u16 = 1;
-
-/// A transaction that moves messages ends with the one that reaches this size.
-const MAX_MOVED_BYTES: usize = 8 << 20;
 
 /// A connection with one channel.
 struct Channel {
@@ -43,9 +40,7 @@ impl Channel {
         loop {
             let Event::Reply { reply, .. } = self.event().await? else { continue };
             match reply {
-                Reply::Method(
-                    Method::ConnectionOpenOk(_) | Method::ChannelOpenOk(_) | Method::TxSelectOk(_),
-                ) => {}
+                Reply::Method(Method::ConnectionOpenOk(_) | Method::ChannelOpenOk(_)) => {}
                 Reply::Method(Method::ChannelClose(close)) => {
                     return refused(close.reply_code, &close.reply_text);
                 }
@@ -85,6 +80,7 @@ pub async fn call(host: &Arc<VirtualHostReplica>, method: Method) -> Result<Meth
 
 /// Returns once all definitions have taken effect.
 pub async fn define(host: &Arc<VirtualHostReplica>, definitions: Vec<Definition>) -> Result<(), Error> {
+    definitions.iter().try_for_each(|definition| check(host, definition))?;
     let mut channel = Channel::open(host).await?;
     let action = |definition| match definition {
         Definition::Method(method) => on_channel(method),
@@ -106,42 +102,36 @@ pub async fn publish(host: &Arc<VirtualHostReplica>, message: Message) -> Result
     }
 }
 
-/// Moves up to `count` ready messages to the end of another queue, in one transaction. Returns their number.
+/// Moves up to `count` ready messages to the end of another queue, in one command. Returns their number.
 pub async fn move_messages(
     host: &Arc<VirtualHostReplica>,
     from: ShortString,
     to: ShortString,
-    count: usize,
+    count: u32,
 ) -> Result<u64, Error> {
+    require_safeguards(host)?;
     let mut channel = Channel::open(host).await?;
-    let find_target =
-        || on_channel(QueueDeclare { queue: to.clone(), passive: true, no_wait: true, ..Default::default() });
-    let get = on_channel(BasicGet { queue: from, ..BasicGet::default() });
-    channel.link.submit([on_channel(TxSelect {}), find_target()].into_iter().chain(vec![get; count]));
-    let mut operations = Vec::new();
-    let mut moved = 0;
-    let mut bytes = 0;
-    for _ in 0..count {
-        let Reply::Delivery(Delivery { tag, message, .. }) = channel.reply().await? else { continue };
-        if bytes < MAX_MOVED_BYTES {
-            let message = channel.link.state().and_then(|state| state.message(message));
-            let message = readdress(message.ok_or(Error::OutcomeUnknown)?, &to);
-            bytes += message.size();
-            moved += 1;
-            operations.push(Operation::Settle { tag, multiple: false, settlement: Settlement::Acknowledge });
-            operations.push(Operation::Publish { is_mandatory: false, message });
-        }
-    }
-    channel.link.submit([find_target(), Action::Commit { channel: CHANNEL, operations }]);
-    channel.method().await.map(|_| moved)
+    channel.link.submit([Action::Move { channel: CHANNEL, from, to, count }]);
+    let Reply::Moved(moved) = channel.reply().await? else { return Err(Error::OutcomeUnknown) };
+    Ok(moved.into())
 }
 
-/// The header `CC` would send copies to further queues.
-fn readdress(mut message: Message, queue: &ShortString) -> Message {
-    let headers = message.properties.headers();
-    if headers.get("CC").is_some() {
-        let others = headers.fields().filter(|(name, _)| *name != b"CC").collect();
-        message.properties = message.properties.with_headers(&others);
+fn require_safeguards(host: &VirtualHostReplica) -> Result<(), Error> {
+    let text = "this needs all members at release 0.6 or a later one: see `quorate upgrade status`";
+    let code = ReplyCode::PreconditionFailed as u32;
+    if host.can_use_safeguards() { Ok(()) } else { Err(Error::Refused { code, text: text.into() }) }
+}
+
+/// Refuses what the virtual host would not keep to.
+fn check(host: &VirtualHostReplica, definition: &Definition) -> Result<(), Error> {
+    match definition {
+        Definition::Method(Method::QueueDeclare(declare)) => {
+            check_protections(&declare.queue, &declare.arguments, host.replicas())
+                .map_err(|it| Error::Refused { code: it.code as u32, text: it.text.to_string() })
+        }
+        Definition::Defaults(DefaultsChange { arguments: Some(it), .. }) if it.get(PRECEDENCE).is_some() => {
+            require_safeguards(host)
+        }
+        _ => Ok(()),
     }
-    Message { exchange: ShortString::default(), routing_key: queue.clone(), ..message }
 }

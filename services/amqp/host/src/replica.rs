@@ -1,12 +1,14 @@
 //! The replica of a virtual host on a member.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use quorate_amqp_wire::ShortString;
 use quorate_config::Config;
 use quorate_feed::FeedId;
+use quorate_kv::{Directory, DirectoryEntry};
 use quorate_node::replica::Replica;
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 use quorate_node::replica::checkpoint::Schedule;
@@ -14,7 +16,9 @@ use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
 use quorate_node::replica::ticks::TICK;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Reader, Writer};
-use quorate_queues::{Entry, ImportOutcome, ImportStep, Output, VirtualHost, VirtualHostKind};
+use quorate_queues::{
+    Entry, ImportOutcome, ImportStep, Output, QUEUE_SAFEGUARDS, VirtualHost, VirtualHostKind,
+};
 use quorate_storage::Store;
 use tokio::sync::SemaphorePermit;
 
@@ -35,6 +39,9 @@ pub struct VirtualHostReplica {
     pub feed: Feed,
     pub buffers: Buffers,
     clock: Arc<Clock>,
+    /// In the trash the kind gets no time, so nothing expires.
+    is_trashed: AtomicBool,
+    replicas: AtomicUsize,
     copy_quota: Mutex<CopyQuota>,
     state: RwLock<VirtualHost<Store>>,
     readers: Readers,
@@ -61,12 +68,39 @@ impl VirtualHostReplica {
             feed: Feed::default(),
             buffers,
             clock,
+            is_trashed: AtomicBool::new(false),
+            replicas: AtomicUsize::new(1),
             copy_quota: Mutex::default(),
             machine: SharedMachine::new(kind, &state),
             state: RwLock::new(state),
             readers: Readers::default(),
             proposer: Proposer::new(replica),
         }
+    }
+
+    /// Takes what the directory says about this virtual host.
+    pub fn follow(&self, directory: &Directory, entry: &DirectoryEntry) {
+        self.is_trashed.store(directory.is_trashed(entry.id), Ordering::Relaxed);
+        self.replicas.store(entry.replicas.len(), Ordering::Relaxed);
+    }
+
+    pub fn replicas(&self) -> usize {
+        self.replicas.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if the cluster's level allows the entries and actions of [`QUEUE_SAFEGUARDS`].
+    pub fn can_use_safeguards(&self) -> bool {
+        self.replica.node.level.get() >= QUEUE_SAFEGUARDS
+    }
+
+    /// Proposes the cluster's level if the virtual host lacks it, and then returns true. The entry may be
+    /// lost.
+    pub fn raise_level(&self) -> bool {
+        let is_behind = self.can_use_safeguards() && self.read().is_some_and(|it| !it.has_safeguards());
+        if is_behind {
+            self.replica.orderer().propose(vec![Writer::whole(&Entry::Level(QUEUE_SAFEGUARDS))]);
+        }
+        is_behind
     }
 
     /// Locks the state, unless its machine has failed.
@@ -111,6 +145,7 @@ impl VirtualHostReplica {
         self.proposer.check().map_err(ProposalError::Refused)?;
         let ticket = self.proposer.reserve(Some(bytes), self.replica.deadline(None)).await;
         let ticket = ticket.map_err(ProposalError::Refused)?;
+        self.raise_level();
         let entry = encode(ticket.origin(), step);
         ticket.propose(entry).await
     }
@@ -166,7 +201,11 @@ impl KindHost for VirtualHostReplica {
     }
 
     fn wall_us(&self) -> u64 {
-        self.clock.wall_us(self.replica.node.now_ms())
+        if self.is_trashed.load(Ordering::Relaxed) {
+            0
+        } else {
+            self.clock.wall_us(self.replica.node.now_ms())
+        }
     }
 
     fn on_installed(&self, _: &VirtualHost<Store>) {

@@ -140,6 +140,9 @@ impl Service for AmqpService {
             Buffers::new(&self.buffers),
             Arc::clone(&self.clock),
         ));
+        let directory = self.cluster.directory();
+        let own = directory.of_kind(GroupKind::VirtualHost).find(|(_, entry)| entry.id == new.replica.id);
+        own.inspect(|(_, entry)| host.follow(&directory, entry));
         let hosted = Hosted::new(&host);
         let driver = driver::run(Arc::downgrade(&self.cluster), Arc::clone(&host), Arc::clone(&self.space));
         Ok(Hosted {
@@ -152,6 +155,9 @@ impl Service for AmqpService {
     }
 
     fn after_replicas_change(&self, directory: &Directory, _is_waiting: &dyn Fn(GroupId) -> bool) {
+        for (_, entry) in directory.of_kind(GroupKind::VirtualHost) {
+            self.cluster.host::<VirtualHostReplica>(entry.id).inspect(|host| host.follow(directory, entry));
+        }
         let has_any =
             directory.of_kind(GroupKind::VirtualHost).any(|(_, it)| it.is_held_by(self.cluster.member()));
         self.has_replicas.send_if_modified(|known| std::mem::replace(known, has_any) != has_any);

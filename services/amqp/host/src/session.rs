@@ -16,7 +16,7 @@ use quorate_kv::Auth;
 use quorate_kv::application::Privilege;
 use quorate_node::Cluster;
 use quorate_node::groups::GroupId;
-use quorate_protocol::layout;
+use quorate_protocol::{NodeId, layout};
 use quorate_queues::{Action, Operation};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until};
@@ -69,8 +69,18 @@ pub struct Session {
     read_bytes: usize,
     output: Vec<u8>,
     written: usize,
-    /// If true, the end of the input can also mean that the relaying member stops.
-    is_relayed: bool,
+    /// The member that relays the connection. The end of the input can also mean that it stops.
+    relay: Option<NodeId>,
+    /// The relay has passed on that its client has gone.
+    has_client_left: bool,
+}
+
+/// A relayed connection that neither its client nor the protocol has ended has lost its relay.
+impl Drop for Session {
+    fn drop(&mut self) {
+        let has_ended = self.has_client_left || self.connection.is_finished();
+        self.link.is_dismissed |= self.relay.is_some() && !has_ended;
+    }
 }
 
 impl Session {
@@ -100,7 +110,8 @@ impl Session {
             read_bytes: SMALL_READ_BYTES,
             output: Vec::new(),
             written: 0,
-            is_relayed: member != cluster.member(),
+            relay: (member != cluster.member()).then_some(NodeId(member)),
+            has_client_left: false,
         };
         session.take_rate();
         Ok(session)
@@ -130,7 +141,11 @@ impl Session {
             let unwritten = &self.output[self.written..];
             tokio::select! {
                 read = read(&mut reader, &mut self.input, self.read_bytes), if can_read => match read? {
-                    0 if self.is_relayed => has_input_ended = true,
+                    0 if let Some(relay) = self.relay => {
+                        has_input_ended = true;
+                        self.has_client_left = true;
+                        self.link.is_dismissed |= self.cluster.is_peer_stopping(relay);
+                    }
                     0 => return Ok(()),
                     bytes => self.on_read(bytes),
                 },
@@ -140,7 +155,10 @@ impl Session {
                 () = sleep_until(self.paused_until.unwrap_or_else(Instant::now)), if self.paused_until.is_some() => {
                     self.paused_until = None;
                 }
-                _ = &mut stop, if !must_stop => must_stop = true,
+                _ = &mut stop, if !must_stop => {
+                    must_stop = true;
+                    self.link.is_dismissed = true;
+                }
                 () = &mut timer => {
                     if is_stopping {
                         return Ok(());
@@ -162,6 +180,7 @@ impl Session {
         mail.end.inspect(|why| self.connection.shut_down(why));
         if !self.input.is_empty() {
             self.follow_rights();
+            self.connection.set_replicas(self.link.host.replicas());
         }
         self.connection.receive(&mut self.input);
         if self.output.is_empty() {
@@ -268,7 +287,10 @@ impl Session {
         let Some(auth) = self.cluster.users().filter(|auth| !Arc::ptr_eq(auth, &self.auth)) else { return };
         self.auth = auth;
         match self.login.privilege(&self.auth, &self.link.host.name) {
-            None => return self.connection.shut_down("the login is no longer valid for this virtual host"),
+            None => {
+                self.link.is_dismissed = true;
+                return self.connection.shut_down("the login is no longer valid for this virtual host");
+            }
             Some(privilege) if privilege == self.privilege => {}
             Some(privilege) => {
                 self.privilege = privilege;

@@ -15,10 +15,10 @@ use alloc::vec::Vec;
 use core::fmt::Display;
 
 use bytes::BytesMut;
-use quorate_amqp_wire::method::{ConnectionBlocked, ConnectionCloseOk, ConnectionUnblocked};
+use quorate_amqp_wire::method::{ConnectionBlocked, ConnectionCloseOk, ConnectionUnblocked, QueueDeclare};
 use quorate_amqp_wire::{Exception, Frame, Method, ReplyCode, ShortString, frame};
 use quorate_queues::limits::CREDIT_BYTES;
-use quorate_queues::{Action, MessageId, Reply};
+use quorate_queues::{Action, MessageId, Reply, check_protections};
 
 use crate::handshake::Settings;
 use crate::multiplexer::Event;
@@ -63,6 +63,8 @@ pub struct Connection {
     settings: Settings,
     /// `None` allows everything.
     rights: Option<Rights>,
+    /// The replicas of the virtual host.
+    replicas: usize,
     phase: Phase,
     assembly: Assembly,
     transactions: Transactions,
@@ -92,6 +94,7 @@ impl Connection {
         let mut connection = Connection {
             settings,
             rights: None,
+            replicas: 1,
             phase: Phase::Running,
             assembly: Assembly::default(),
             transactions: Transactions::default(),
@@ -115,6 +118,11 @@ impl Connection {
     /// Checks all further actions against these rights.
     pub fn restrict(&mut self, rights: Rights) {
         self.rights = Some(rights);
+    }
+
+    /// Sets the number of replicas that the declaration of a queue may ask for.
+    pub fn set_replicas(&mut self, replicas: usize) {
+        self.replicas = replicas;
     }
 
     /// While this is false, the host must not read the socket. When it becomes true, the host must call
@@ -294,6 +302,12 @@ impl Connection {
         let action = self.assembly.push(channel, frame)?;
         if let (Some(rights), Some(action)) = (&self.rights, &action) {
             rights.check(action)?;
+        }
+        if let Some(Action::Method { method: Method::QueueDeclare(declare), .. }) = &action
+            && !declare.passive
+        {
+            check_protections(&declare.queue, &declare.arguments, self.replicas)
+                .map_err(|it| it.caused_by(QueueDeclare::ID))?;
         }
         // A client could have begun a message on each channel before there was a reason.
         let is_publish = is_publish || matches!(action, Some(Action::Publish { .. }));

@@ -58,9 +58,17 @@ impl Multiplexer {
         }
     }
 
-    /// Must be called once for each connection, when its socket has closed for whatever reason.
+    /// Must be called once for each connection when its socket has closed, unless [`Action::Dismiss`] is
+    /// submitted instead.
     pub fn remove_connection(&mut self, key: ConnectionKey) {
         self.submit(key, [Action::Disconnect]);
+    }
+
+    /// Sets the [time](Action::Time) of the next entries. It must be 0 while it is unknown, or the cluster's
+    /// level is too low.
+    pub fn set_time(&mut self, now_ms: u64) {
+        let command = Command { connection: 0, action: Action::Time { now_ms } };
+        self.sender.set_preamble((now_ms != 0).then_some(command));
     }
 
     /// Returns the entries that the member must now propose, in this order.

@@ -16,6 +16,32 @@ pub fn precondition_failed(explanation: impl Display) -> Exception {
     Exception::new(ReplyCode::PreconditionFailed, explanation)
 }
 
+/// Refuses the arguments of a queue that ask for a protection which a virtual host with this many `replicas`
+/// does not give. A member checks this before it proposes a declaration.
+///
+/// # Errors
+/// Names the first such argument.
+pub fn check_protections(queue: &str, arguments: &Table, replicas: usize) -> Result<(), Exception> {
+    let refuse = |name: &str, why: &dyn Display| {
+        Err(precondition_failed(format_args!("invalid arg '{name}' for queue '{queue}': {why}")))
+    };
+    let name = "x-delayed-retry-type";
+    if arguments.get(name).is_some_and(|it| it.as_str() != Some("disabled")) {
+        return refuse(name, &"delayed retries are not supported");
+    }
+    let name = "x-message-deduplication";
+    if arguments.get(name).is_some_and(|it| it == Value::Bool(true) || it.as_str() == Some("true")) {
+        return refuse(name, &"deduplication is not supported");
+    }
+    for name in ["x-quorum-initial-group-size", "x-quorum-target-group-size"] {
+        let wanted = arguments.get(name).and_then(Value::as_integer).and_then(|it| usize::try_from(it).ok());
+        if wanted > Some(replicas) {
+            return refuse(name, &format_args!("it exceeds the virtual host's replicas ({replicas})"));
+        }
+    }
+    Ok(())
+}
+
 pub fn check_headers_binding(arguments: &Table) -> Result<(), Exception> {
     let expected = "expected all, any, all-with-x, or any-with-x";
     match arguments.get("x-match") {

@@ -7,6 +7,7 @@ use quorate_amqp_wire::{Exception, Method, Properties, ShortString, Table};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
+use crate::QUEUE_SAFEGUARDS;
 use crate::import::ImportStep;
 
 /// What an action weighs besides its variable parts.
@@ -16,6 +17,9 @@ const ACTION_OVERHEAD_BYTES: usize = 128;
 const CONTINUE_TAG: u8 = 128;
 const EXPIRE_TAG: u8 = 129;
 const IMPORT_TAG: u8 = 130;
+const LEVEL_TAG: u8 = 131;
+const RESUME_TAG: u8 = 132;
+const ARRIVALS_TAG: u8 = 133;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
@@ -30,11 +34,35 @@ pub enum Entry {
     ///
     /// `quota_bytes` is a setting outside the state, so all replicas follow the leader's view of it.
     ///
-    /// `leading_since_ms` is the first time that this leader has read. Clients may have been unable to act
-    /// before it, so `x-expires` and `x-consumer-timeout` run from then at the earliest.
+    /// `leading_since_ms` is the first time that this leader has read, or the first after a pause or a
+    /// restore. Clients may have been unable to act before it, so `x-expires` and `x-consumer-timeout` run
+    /// from then at the earliest.
     Expire { now_ms: u64, last_id: u64, quota_bytes: u64, leading_since_ms: u64 },
     /// A step of a restore, with the member that has proposed it and that member's number for the request.
     Import { member: u64, request: u64, step: ImportStep },
+    /// Raises the virtual host's level. Any member proposes it once the cluster has that level.
+    Level(u32),
+    /// [`Continue`](Self::Continue) with the leader's time, by which the deferred commands deliver.
+    Resume { now_ms: u64 },
+    /// The times at which the leader has applied messages with a TTL, each after the last id that it covers.
+    /// It precedes an [`Expire`](Self::Expire), which would give them its own, later time.
+    Arrivals(Vec<(u64, u64)>),
+}
+
+impl Entry {
+    /// Returns the level that a member must support to apply the entry, or 0 if every member can.
+    pub fn level(&self) -> u32 {
+        let is_new =
+            |it: &Command| matches!(it.action, Action::Time { .. } | Action::Dismiss | Action::Move { .. });
+        match self {
+            Entry::Level(level) => *level,
+            Entry::Resume { .. } | Entry::Arrivals(_) => QUEUE_SAFEGUARDS,
+            Entry::Feed(quorate_feed::Entry::Commands { commands, .. }) if commands.iter().any(is_new) => {
+                QUEUE_SAFEGUARDS
+            }
+            _ => 0,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,7 +97,7 @@ pub enum Action {
     Credit {
         deliveries: u32,
     },
-    /// The socket is closed. This is the last command of every connection.
+    /// The socket is closed. This or [`Dismiss`](Self::Dismiss) is the last command of every connection.
     Disconnect,
     /// A `tx.commit`, with everything that the connection has gathered for it.
     Commit {
@@ -80,6 +108,23 @@ pub enum Action {
     SetDefaults {
         channel: u16,
         change: DefaultsChange,
+    },
+    /// When the member has proposed the commands that follow in this entry. It belongs to no connection.
+    ///
+    /// A message that has expired by this time is not delivered. Only the leader's time drops it, so a member
+    /// whose clock is ahead costs a commit, and no message.
+    Time {
+        now_ms: u64,
+    },
+    /// The member has closed the socket, for no fault of the client. Its deliveries and auto-delete queues
+    /// are spared, as at the end of a feed.
+    Dismiss,
+    /// An operator's command, which moves up to `count` ready messages to the end of another queue.
+    Move {
+        channel: u16,
+        from: ShortString,
+        to: ShortString,
+        count: u32,
     },
 }
 
@@ -153,9 +198,18 @@ impl Action {
             Action::SetDefaults { change: DefaultsChange { prefix, arguments, .. }, .. } => {
                 prefix.len() + arguments.as_ref().map_or(0, |it| it.as_bytes().len())
             }
-            Action::Connect { .. } | Action::Credit { .. } | Action::Disconnect => 0,
+            Action::Move { from, to, .. } => from.len() + to.len(),
+            Action::Connect { .. }
+            | Action::Credit { .. }
+            | Action::Disconnect
+            | Action::Time { .. }
+            | Action::Dismiss => 0,
         };
         ACTION_OVERHEAD_BYTES + variable
+    }
+
+    pub(crate) fn is_last(&self) -> bool {
+        matches!(self, Action::Disconnect | Action::Dismiss)
     }
 }
 
@@ -182,6 +236,9 @@ impl Encode for Entry {
                 (EXPIRE_TAG, (now_ms, (last_id, (quota_bytes, leading_since_ms)))).encode(out)
             }
             Entry::Import { member, request, step } => (IMPORT_TAG, (member, (request, step))).encode(out),
+            Entry::Level(level) => (LEVEL_TAG, level).encode(out),
+            Entry::Resume { now_ms } => (RESUME_TAG, now_ms).encode(out),
+            Entry::Arrivals(times) => (ARRIVALS_TAG, times).encode(out),
         }
     }
 }
@@ -203,6 +260,9 @@ impl Decode for Entry {
                 let (_, (member, (request, step))): (u8, _) = Decode::decode(input)?;
                 Ok(Entry::Import { member, request, step })
             }
+            Some(LEVEL_TAG) => Decode::decode(input).map(|(_, level): (u8, _)| Entry::Level(level)),
+            Some(RESUME_TAG) => Decode::decode(input).map(|(_, now_ms): (u8, _)| Entry::Resume { now_ms }),
+            Some(ARRIVALS_TAG) => Decode::decode(input).map(|(_, times): (u8, _)| Entry::Arrivals(times)),
             _ => Decode::decode(input).map(Entry::Feed),
         }
     }
@@ -218,6 +278,9 @@ layout!(enum Action "virtual host: action" {
     5 => Disconnect,
     6 => Commit { channel in short, operations },
     7 => SetDefaults { channel in short, change },
+    8 => Time { now_ms },
+    9 => Dismiss,
+    10 => Move { channel in short, from, to, count },
 });
 layout!(struct DefaultsChange { prefix, arguments, is_forced });
 layout!(enum Operation "virtual host: operation" {

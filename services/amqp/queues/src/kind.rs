@@ -1,6 +1,9 @@
 //! A virtual host as a [`Kind`] of group, and the leader's duties: it ends the feeds of silent members,
 //! proposes entries while work is pending, and brings the time into the log.
+//!
+//! While the clock reads 0, no timer fires. So a host pauses a virtual host by withholding the time.
 
+use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use bytes::Bytes;
@@ -15,6 +18,9 @@ use crate::command::Entry;
 use crate::limits::DEFAULT_QUOTA_BYTES;
 use crate::output::Output;
 use crate::state::{Replies, VirtualHost};
+
+/// A message with at most this TTL could expire before the next tick, so it is dated at once.
+const SHORT_TTL_MS: u64 = 1_000;
 
 #[derive(Debug)]
 pub struct VirtualHostKind<S> {
@@ -34,17 +40,47 @@ struct Leader {
     is_continuing: bool,
     /// The same for an [`Entry::Expire`].
     is_expiring: bool,
-    /// The earliest time that this leader has read.
+    /// The earliest time that this leader has read since the virtual host was last paused or restored.
     since_ms: Option<u64>,
+    arrivals: Arrivals,
+}
+
+/// When the leader has applied the messages whose TTL has not begun in the state.
+#[derive(Debug, Default)]
+struct Arrivals {
+    /// For the next [`Entry::Arrivals`].
+    times: Vec<(u64, u64)>,
+    last_id: u64,
+    has_short_ttl: bool,
+}
+
+impl Arrivals {
+    fn note<S: Storage>(&mut self, state: &VirtualHost<S>, now_ms: u64) {
+        if !state.has_safeguards() || !state.has_untimed() {
+            *self = Arrivals::default();
+        } else if let Some(ttl_ms) = state.shortest_untimed_ttl_ms(self.last_id) {
+            self.last_id = state.last_id();
+            self.has_short_ttl |= ttl_ms <= SHORT_TTL_MS;
+            self.times.pop_if(|(_, time)| *time == now_ms);
+            self.times.push((self.last_id, now_ms));
+        }
+    }
+
+    /// Returns the entry that must precede an [`Entry::Expire`] of this time.
+    fn take(&mut self, now_ms: u64) -> Option<Entry> {
+        self.has_short_ttl = false;
+        self.times.pop_if(|(_, time)| *time == now_ms);
+        (!self.times.is_empty()).then(|| Entry::Arrivals(core::mem::take(&mut self.times)))
+    }
 }
 
 impl Leader {
     /// Notes that an entry is no longer on its way.
     fn on_ended(&mut self, entry: &Entry) {
         match entry {
-            Entry::Continue => self.is_continuing = false,
+            Entry::Continue | Entry::Resume { .. } => self.is_continuing = false,
             Entry::Expire { .. } => self.is_expiring = false,
-            Entry::Feed(_) | Entry::Import { .. } => {}
+            Entry::Feed(_) | Entry::Import { .. } | Entry::Level(_) | Entry::Arrivals(_) => {}
         }
     }
 }
@@ -73,27 +109,37 @@ impl<S: Storage> VirtualHostKind<S> {
         self.quota_bytes = quota_bytes;
     }
 
-    /// An entry that only tells the time waits for a tick, so that messages with a TTL do not double the
+    /// An entry that only tells the time waits for a tick, so that messages with a long TTL do not double the
     /// number of entries.
     fn propose(&mut self, state: &VirtualHost<S>, is_tick: bool, context: &mut Context<Output>) {
         let Some(leader) = &mut self.leader else { return };
         // The clock reads 0 until the member has learned the time of a majority.
         let now_ms = context.now.wall_us / 1_000;
-        if now_ms != 0 {
+        if now_ms == 0 || state.is_restoring() {
+            leader.since_ms = None;
+            leader.arrivals = Arrivals::default();
+        } else {
             let leading_since_ms = leader.since_ms.map_or(now_ms, |since_ms| since_ms.min(now_ms));
             leader.since_ms = Some(leading_since_ms);
             let quota_bytes = self.quota_bytes;
-            if !leader.is_expiring
-                && (state.is_due(now_ms, quota_bytes) || is_tick && state.needs_time(now_ms))
-            {
+            leader.arrivals.note(state, now_ms);
+            let is_urgent = leader.arrivals.has_short_ttl || state.is_due(now_ms, quota_bytes);
+            if !leader.is_expiring && (is_urgent || is_tick && state.needs_time(now_ms)) {
                 leader.is_expiring = true;
+                context.proposals.extend(leader.arrivals.take(now_ms).as_ref().map(Writer::whole));
                 let entry = Entry::Expire { now_ms, last_id: state.last_id(), quota_bytes, leading_since_ms };
                 context.proposals.push(Writer::whole(&entry));
             }
         }
         if !leader.is_continuing && state.has_pending_work() {
+            let entry = match (state.has_safeguards(), now_ms) {
+                (true, 1..) => Entry::Resume { now_ms },
+                // A deferred command may wait for the time, and would make these entries follow without end.
+                (true, 0) if !is_tick => return,
+                _ => Entry::Continue,
+            };
             leader.is_continuing = true;
-            context.proposals.push(Writer::whole(&Entry::Continue));
+            context.proposals.push(Writer::whole(&entry));
         }
     }
 }
@@ -104,8 +150,9 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
     type Input = Report;
     type Output = Output;
 
-    fn decode(entry: Bytes, _max_level: u32) -> Result<Entry, Malformed> {
-        Reader::whole(entry)
+    fn decode(entry: Bytes, max_level: u32) -> Result<Entry, Malformed> {
+        let entry: Entry = Reader::whole(entry)?;
+        if entry.level() <= max_level { Ok(entry) } else { Err(Malformed("virtual host: level of an entry")) }
     }
 
     fn apply(&mut self, state: &mut Self::State, index: u64, entry: Entry, context: &mut Context<Output>) {
@@ -114,13 +161,15 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
         }
         let replies =
             Replies { virtual_host: &self.name, member: self.member, outputs: &mut context.outputs };
-        if let Entry::Import { member, request, step } = entry {
-            let outcome = state.import(index, step, replies);
-            context
-                .outputs
-                .extend((member == self.member.0).then_some(Output::Imported { request, outcome }));
-        } else {
-            state.apply(entry, replies);
+        match entry {
+            Entry::Import { member, request, step } => {
+                let outcome = state.import(index, step, replies);
+                context
+                    .outputs
+                    .extend((member == self.member.0).then_some(Output::Imported { request, outcome }));
+            }
+            Entry::Level(level) => state.raise_level(level, replies),
+            entry => state.apply(entry, replies),
         }
         self.propose(state, false, context);
     }
@@ -137,6 +186,7 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
             is_continuing: false,
             is_expiring: false,
             since_ms: None,
+            arrivals: Arrivals::default(),
         };
         self.leader = context.is_established.then_some(leader);
         self.propose(state, true, context);

@@ -7,6 +7,9 @@
 //!
 //! Where nothing else is said, the behaviour and the error texts are those of the classic queues of RabbitMQ
 //! 4.2. Every queue is replicated and survives a restart, whether or not it is declared `durable`.
+//!
+//! A virtual host has a level of its own, which [`Entry::Level`] raises to the cluster's. So all replicas
+//! change their behaviour at the same entry, and a log of an earlier release is applied as it was then.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -26,11 +29,14 @@ mod rules;
 mod state;
 mod stored;
 
+pub use arguments::check_protections;
 pub use command::{Action, Command, DefaultsChange, Entry, Message, Operation, Settlement, short};
 pub use drops::DropReason;
 pub use import::{ImportOutcome, ImportStep, SavedRecord};
 pub use kind::{Report, VirtualHostKind};
 pub use output::{Delivery, MessageId, Output, Reply, Request};
+pub use quorate_kv::levels::QUEUE_SAFEGUARDS;
+pub use rules::PRECEDENCE;
 pub use state::inspection::{BindingSummary, Census, QueueSummary};
 pub use state::transfer::Export;
 pub use state::{Defaults, REPLY_TO, Usage, VirtualHost};

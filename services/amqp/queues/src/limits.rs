@@ -54,6 +54,9 @@ pub const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 pub const HEADROOM_FRACTION: u64 = 4;
 pub const MIN_HEADROOM_BYTES: u64 = 16 << 20;
 
+/// An auto-delete queue waits this long for a consumer if the cluster has closed the connection of its last.
+pub const AUTO_DELETE_GRACE_MS: u64 = 300_000;
+
 /// A resource of which a virtual host has a limited amount.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {

@@ -13,7 +13,7 @@ pub enum Output {
     /// The replies to one connection must reach the client in this order.
     Reply { connection: u64, channel: u16, reply: Reply },
     /// Further actions of the connection have been executed, of this [weight](crate::Action::weight)
-    /// together. `Disconnect` is not reported.
+    /// together. `Disconnect` and `Dismiss` are not reported.
     ///
     /// That can be later than their entry: once an entry has done [its work](crate::limits::ENTRY_WORK), it
     /// stores its further commands, and entries of the leader execute them, each connection in turn. So a
@@ -31,6 +31,8 @@ pub enum Reply {
     /// A mandatory message that no queue has taken.
     Return(Message),
     Delivery(Delivery),
+    /// The number of messages that an [`Action::Move`](crate::Action::Move) has moved.
+    Moved(u32),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,8 @@
 //! What the arguments of a queue or a consumer, and a message's `expiration`, ask for.
 //!
-//! There is one type of queue, so all arguments combine. The type `quorum` only implies a delivery limit and
-//! the header `x-delivery-count`.
+//! There is one type of queue, so all arguments combine. The type `quorum` only implies the header
+//! `x-delivery-count`, and a delivery limit if the queue has dead letters. Without these, the limit would
+//! drop messages by a rule that nobody has declared.
 
 use alloc::format;
 use alloc::string::String;
@@ -10,12 +11,29 @@ use core::fmt::Display;
 use quorate_amqp_wire::{Exception, Properties, ShortString, Table, Value};
 use quorate_protocol::layout;
 
+use crate::QUEUE_SAFEGUARDS;
 use crate::arguments::{check_equal, check_equivalent, precondition_failed, type_name};
 
 /// Ten years, as in RabbitMQ.
 const MAX_TTL_MS: u64 = 315_360_000_000;
 
-const QUORUM_DELIVERY_LIMIT: u64 = 20;
+const QUORUM_DELIVERY_LIMIT: i64 = 20;
+
+/// Replaces [`QUORUM_DELIVERY_LIMIT`]. Unlike `x-delivery-limit`, a redeclaration need not repeat it.
+const IMPLIED_DELIVERY_LIMIT: &str = "x-implied-delivery-limit";
+
+/// Among defaults, it says whether a queue's own limits win (`queue`), or the `lower` ones, as with a policy.
+pub const PRECEDENCE: &str = "x-precedence";
+
+/// The arguments to which [`PRECEDENCE`] applies.
+const LIMITS: [&str; 6] = [
+    "x-expires",
+    "x-message-ttl",
+    "x-max-length",
+    "x-max-length-bytes",
+    "x-delivery-limit",
+    "x-consumer-timeout",
+];
 
 /// The arguments that a redeclaration must repeat, besides the type. The first that differs is reported.
 const COMPARED: [&str; 11] = [
@@ -101,19 +119,52 @@ struct Arguments<'a> {
     table: &'a Table,
     defaults: &'a Table,
     queue: &'a dyn Display,
+    level: u32,
+}
+
+/// Returns true if a default has an effect on a queue that declares these arguments.
+pub fn is_in_force(name: &str, own: &Table, defaults: &Table, level: u32) -> bool {
+    let Some(declared) = own.get(name) else { return name != PRECEDENCE };
+    // A negative delivery limit means none.
+    let bound = |value: Value| value.as_integer().map(i64::cast_unsigned);
+    level >= QUEUE_SAFEGUARDS
+        && LIMITS.contains(&name)
+        && defaults.get(PRECEDENCE).and_then(Value::as_str) == Some("lower")
+        && defaults.get(name).and_then(bound).zip(bound(declared)).is_some_and(|(default, own)| default < own)
 }
 
 impl Arguments<'_> {
     fn get<T>(&self, name: &str, parse: impl Fn(Value) -> Parsed<T>) -> Result<Option<T>, Exception> {
         let invalid =
             |why| precondition_failed(format_args!("invalid arg '{name}' for {}: {why}", self.queue));
-        self.table.get(name).or_else(|| self.defaults.get(name)).map(parse).transpose().map_err(invalid)
+        let own = self.table.get(name).map(&parse).transpose().map_err(invalid)?;
+        if !is_in_force(name, self.table, self.defaults, self.level) {
+            return Ok(own);
+        }
+        self.defaults.get(name).map(parse).transpose().map_err(invalid)
+    }
+
+    /// A negative limit means none.
+    fn delivery_limit(&self, is_quorum: bool) -> Result<Option<u64>, Exception> {
+        let limit = match self.get("x-delivery-limit", integer)? {
+            Some(limit) => limit,
+            None if !is_quorum => return Ok(None),
+            None if self.level < QUEUE_SAFEGUARDS => QUORUM_DELIVERY_LIMIT,
+            None if self.get("x-dead-letter-exchange", name)?.is_none() => return Ok(None),
+            None => self.get(IMPLIED_DELIVERY_LIMIT, integer)?.unwrap_or(QUORUM_DELIVERY_LIMIT),
+        };
+        Ok(u64::try_from(limit).ok())
     }
 }
 
 impl QueueRules {
-    pub fn parse(table: &Table, defaults: &Table, queue: impl Display) -> Result<QueueRules, Exception> {
-        let arguments = Arguments { table, defaults, queue: &queue };
+    pub fn parse(
+        table: &Table,
+        defaults: &Table,
+        queue: impl Display,
+        level: u32,
+    ) -> Result<QueueRules, Exception> {
+        let arguments = Arguments { table, defaults, queue: &queue, level };
         let types = [("classic", false), ("quorum", true)];
         let unsupported = "only the types 'classic' and 'quorum' are supported";
         let is_quorum = arguments.get("x-queue-type", |it| choice(it, &types, unsupported))? == Some(true);
@@ -133,11 +184,7 @@ impl QueueRules {
                 .get("x-overflow", |it| choice(it, &modes, "invalid_overflow"))?
                 .unwrap_or_default(),
             has_single_active_consumer: arguments.get("x-single-active-consumer", flag)? == Some(true),
-            delivery_limit: match arguments.get("x-delivery-limit", integer)? {
-                // A negative limit turns the default off.
-                Some(limit) => u64::try_from(limit).ok(),
-                None => is_quorum.then_some(QUORUM_DELIVERY_LIMIT),
-            },
+            delivery_limit: arguments.delivery_limit(is_quorum)?,
             consumer_timeout_ms: arguments.get("x-consumer-timeout", positive_duration)?,
             is_quorum,
         })
@@ -176,7 +223,7 @@ impl DeadLetterRoute {
 
 impl ConsumerRules {
     pub fn parse(table: &Table, queue: impl Display) -> Result<ConsumerRules, Exception> {
-        let arguments = Arguments { table, defaults: &Table::default(), queue: &queue };
+        let arguments = Arguments { table, defaults: &Table::default(), queue: &queue, level: 0 };
         arguments.get::<()>("x-stream-offset", |_| Err("not supported".into()))?;
         Ok(ConsumerRules {
             priority: arguments.get("x-priority", integer)?.unwrap_or(0),
@@ -186,8 +233,9 @@ impl ConsumerRules {
 }
 
 /// Refuses default arguments that are invalid, or that cannot have a default.
-pub fn check_defaults(defaults: &Table, subject: impl Display) -> Result<(), Exception> {
-    let is_unknown = |name: &&[u8]| !WITH_DEFAULTS.iter().any(|known| known.as_bytes() == *name);
+pub fn check_defaults(defaults: &Table, subject: impl Display, level: u32) -> Result<(), Exception> {
+    let known = || WITH_DEFAULTS.into_iter().chain((level >= QUEUE_SAFEGUARDS).then_some(PRECEDENCE));
+    let is_unknown = |name: &&[u8]| !known().any(|known| known.as_bytes() == *name);
     if let Some(name) = defaults.fields().map(|(name, _)| name).find(is_unknown) {
         let name = String::from_utf8_lossy(name);
         return Err(precondition_failed(format_args!(
@@ -195,7 +243,10 @@ pub fn check_defaults(defaults: &Table, subject: impl Display) -> Result<(), Exc
             WITH_DEFAULTS.map(|known| &known["x-".len()..]).join(", ")
         )));
     }
-    QueueRules::parse(defaults, &Table::default(), subject).map(drop)
+    let arguments = Arguments { table: defaults, defaults: &Table::default(), queue: &subject, level };
+    let choices = [("queue", ()), ("lower", ())];
+    arguments.get(PRECEDENCE, |it| choice(it, &choices, "expected 'queue' or 'lower'"))?;
+    QueueRules::parse(defaults, &Table::default(), &subject, level).map(drop)
 }
 
 /// Refuses a declaration whose known arguments differ from those of the existing queue.

@@ -45,6 +45,7 @@ use quorate_kv::{State, Storage};
 use quorate_protocol::codec::Writer;
 use quorate_protocol::layout;
 
+use crate::QUEUE_SAFEGUARDS;
 use crate::command::{Entry, Message};
 use crate::drops::DropReason;
 use crate::limits::{MAX_BACKLOG_BYTES, MAX_REFERENCES};
@@ -59,7 +60,7 @@ pub(crate) use execution::Replies;
 use letters::Letters;
 use lists::{Lists, Reference};
 use messages::Messages;
-use records::{QueueId, Tally};
+use records::{ListId, QueueId, Tally};
 use timers::Timers;
 pub use topology::Defaults;
 use topology::Topology;
@@ -77,6 +78,8 @@ pub struct VirtualHost<S> {
 /// Everything but the store. It always equals what [`restore`] makes of the store.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Content {
+    /// 0 until the first [`Entry::Level`].
+    level: u32,
     counters: Counters,
     feeds: Feeds,
     topology: Topology,
@@ -94,6 +97,30 @@ struct Content {
 }
 
 impl Content {
+    fn has_safeguards(&self) -> bool {
+        self.level >= QUEUE_SAFEGUARDS
+    }
+
+    /// Returns true if the postponed letters of a list are in a queue or a [remnant](letters).
+    fn has_place_for_letters(&self, list: ListId) -> bool {
+        self.lists.is_owned(list) || self.remnant_of(list).is_some()
+    }
+
+    fn remnant_of(&self, list: ListId) -> Option<QueueId> {
+        Some(QueueId(list.0)).filter(|id| self.has_safeguards() && self.topology.queues.get(*id).is_some())
+    }
+
+    /// Returns the number of letters in a [remnant](letters), or 0 for any other queue.
+    fn letters_in_remnant(&self, queue: QueueId) -> u64 {
+        if self.has_safeguards() { self.letters.postponed_count(ListId(queue.0)) } else { 0 }
+    }
+
+    /// Returns true if a client may have had a message before. The backup from which it was restored does
+    /// not know what happened later.
+    fn is_redelivered(&self, reference: &Reference) -> bool {
+        reference.returns != 0 || self.import.as_ref().is_some_and(|it| reference.message.0 <= it.last_id)
+    }
+
     /// Counts a reference that is about to enter a list. One that only moves between lists stays counted.
     fn retain(&mut self, reference: &Reference) {
         self.messages.retain(reference.message);
@@ -168,6 +195,11 @@ impl<S: Storage> VirtualHost<S> {
         &self.content.feeds
     }
 
+    /// Returns false until an [`Entry::Level`] has raised the level to [`QUEUE_SAFEGUARDS`].
+    pub fn has_safeguards(&self) -> bool {
+        self.content.has_safeguards()
+    }
+
     pub fn usage(&self) -> Usage {
         let Content { messages, backlog, .. } = &self.content;
         Usage {
@@ -204,6 +236,15 @@ impl<S: Storage> VirtualHost<S> {
         self.content.counters.last_id
     }
 
+    pub(crate) fn has_untimed(&self) -> bool {
+        self.content.arrivals.has_untimed()
+    }
+
+    /// Considers the messages after this id whose TTL has not begun.
+    pub(crate) fn shortest_untimed_ttl_ms(&self, last_id: u64) -> Option<u64> {
+        self.content.arrivals.shortest_untimed_ttl(last_id)
+    }
+
     pub(crate) fn has_deadlines(&self) -> bool {
         !self.content.timers.is_empty() || self.content.letters.next().is_some() || self.needs_time(u64::MAX)
     }
@@ -233,6 +274,15 @@ impl<S: Storage> VirtualHost<S> {
             || lists.has_orphans()
             || messages.has_unreferenced()
             || topology.abandoned.count() != 0
+    }
+
+    /// Unlike other entries, this one also takes effect during a restore.
+    pub(crate) fn raise_level(&mut self, level: u32, replies: Replies) {
+        if level > self.content.level {
+            self.content.level = level;
+            self.store.write_batch([(Vec::from([keys::LEVEL]), Some(Writer::whole(&level)))], false);
+            self.apply(Entry::Level(level), replies);
+        }
     }
 
     pub(crate) fn apply(&mut self, entry: Entry, replies: Replies) {

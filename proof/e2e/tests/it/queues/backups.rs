@@ -51,7 +51,7 @@ fn virtual_hosts_are_restored_with_their_messages() {
     target.ok(0, &words(&format!("restore {folder}")));
     let again = format!("restore {folder} --only vhost/jobs");
     target.ok(0, &words(&again));
-    assert_holds(&mut connect(&target, 0), "plain", &["default"]);
+    assert_holds(&mut connect(&target, 0), "plain", &["default*"]);
     assert_eq!(json(&target, 0, "vhost list")["vhosts"][1]["quota_bytes"], 700 << 20);
     let mut client = connect_to(&target, 1, "jobs");
     assert_restored(&mut client);
@@ -63,7 +63,7 @@ fn virtual_hosts_are_restored_with_their_messages() {
     assert_refused(&source, 0, &again, "--as");
     assert_holds(&mut holder, "work", &["ready", "later"]);
     source.ok(0, &words(&format!("restore {folder} --only vhost/jobs --as copy")));
-    assert_holds(&mut connect_to(&source, 0, "copy"), "work", &["held*", "ready"]);
+    assert_holds(&mut connect_to(&source, 0, "copy"), "work", &["held*", "ready*"]);
     let failure = holder.put("work", vec![0; MAX_MESSAGE_BYTES + 1]).expect_err("it is too large");
     assert_eq!(failure.code(), Some(406), "{failure}");
 }
@@ -71,7 +71,7 @@ fn virtual_hosts_are_restored_with_their_messages() {
 fn assert_restored(client: &mut Amqp) {
     assert_eq!(client.count("own").expect_err("an exclusive queue is not restored").code(), Some(404));
     client.open_channel().expect("a channel");
-    assert_holds(client, "work", &["held*", "ready"]);
+    assert_holds(client, "work", &["held*", "ready*"]);
     for queue in ["left", "right"] {
         let large = client.get(queue).expect("an answer").expect("a message");
         assert!(large.body == largest_body() && large.properties == properties(), "{queue}");

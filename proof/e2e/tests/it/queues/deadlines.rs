@@ -10,7 +10,7 @@ use super::{assert_holds, connect, leader, others, start};
 
 const DELAY_MS: i64 = 2_000;
 
-fn declare_with<const N: usize>(client: &mut Amqp, queue: &str, arguments: [(&str, Value); N]) {
+pub fn declare_with<const N: usize>(client: &mut Amqp, queue: &str, arguments: [(&str, Value); N]) {
     let arguments = Table::from_iter(arguments);
     client.call(QueueDeclare { queue: short(queue), arguments, ..Default::default() }).expect("a queue");
 }

@@ -1,9 +1,10 @@
 //! Tests clusters in which some members have no replica, are drained, are behind, or run an older release.
 
-use quorate_amqp_wire::Properties;
+use quorate_amqp_wire::{Properties, Value};
 use quorate_harness::Cluster;
 
-use super::{CONNECTION_FORCED, assert_holds, await_count, connect, fill, json, replicas, start};
+use super::deadlines::declare_with;
+use super::{CONNECTION_FORCED, assert_holds, await_count, connect, json, replicas, start};
 
 #[test]
 fn every_member_of_five_serves_every_queue() {
@@ -37,7 +38,8 @@ fn every_member_of_five_serves_every_queue() {
 
 fn the_end_of_a_relay_returns_its_deliveries(cluster: &mut Cluster, holder: usize, relays: [usize; 2]) {
     let mut direct = connect(cluster, holder);
-    fill(&mut direct, "held", &["first", "second"]);
+    declare_with(&mut direct, "held", [("x-delivery-limit", Value::I32(0))]);
+    ["first", "second"].into_iter().for_each(|body| direct.put("held", body).expect("confirmed"));
     let mut relayed = relays.map(|at| connect(cluster, at));
     relayed.iter_mut().for_each(|client| _ = client.get("held").expect("an answer"));
     cluster.kill(relays[0]);
@@ -55,7 +57,7 @@ mod long {
     use super::*;
     use crate::common::{program, refused};
     use crate::queues::load::Load;
-    use crate::queues::{assert_refused, await_state, leader, others, setup, words};
+    use crate::queues::{assert_refused, await_state, fill, leader, others, setup, words};
     use crate::released::{folder, program_of};
 
     /// Two of the three first replicas are drained, and the third is killed. So only copies remain.

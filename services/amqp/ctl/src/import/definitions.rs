@@ -6,6 +6,7 @@ use quorate_api::proto::quorate as pb;
 use serde_json::{Map, Value};
 
 use super::policies::{self, Policy, QuorumQueue};
+use super::releases::Release;
 use crate::virtual_host::listed_name;
 
 const SECTIONS: [&str; 5] = ["exchanges", "queues", "bindings", "policies", "parameters"];
@@ -19,6 +20,8 @@ pub struct Plan {
     /// Each names a definition that is left out, and says why.
     pub unsupported: Vec<String>,
     pub lacks_policies: bool,
+    /// The highest number of replicas that a policy asks for, and the name of that policy.
+    pub replicas: Option<(u64, String)>,
     pub users: usize,
 }
 
@@ -141,7 +144,7 @@ impl Plan {
         plan.check_virtual_host(described.map_or(&file, |it| it.fields));
         let mut left_out = LeftOut::default();
         section("exchanges")?.try_for_each(|item| plan.add_exchange(item, &mut left_out))?;
-        section("queues")?.try_for_each(|item| plan.add_queue(item, &mut left_out))?;
+        section("queues")?.try_for_each(|item| plan.add_queue(item, Release::of(&file), &mut left_out))?;
         section("bindings")?.try_for_each(|item| plan.add_binding(item, &left_out))?;
         let policies = section("policies")?.map(policy).collect::<Result<Vec<_>, _>>()?;
         let quorum =
@@ -151,6 +154,7 @@ impl Plan {
             });
         let (defaults, refused) = policies::translate(&policies, &Vec::from_iter(quorum));
         plan.definitions.defaults = defaults;
+        plan.replicas = policies.iter().filter_map(|it| Some((it.replicas()?, it.name.into()))).max();
         plan.lacks_policies = !refused.is_empty();
         plan.unsupported.extend(refused);
         for item in section("queues")? {
@@ -174,6 +178,15 @@ impl Plan {
             plan.unsupported.push(format!("parameter '{name}': '{component}' is not supported"));
         }
         Ok(plan)
+    }
+
+    /// Names a policy that asks for more than the virtual host's `replicas`.
+    pub fn check_replicas(&mut self, replicas: usize) {
+        if let Some((wanted, name)) = self.replicas.take_if(|(wanted, _)| *wanted > replicas as u64) {
+            self.unsupported.push(format!(
+                "policy '{name}': its {wanted} replicas, since the virtual host has {replicas}"
+            ));
+        }
     }
 
     fn check_virtual_host(&mut self, fields: &Value) {
@@ -223,17 +236,25 @@ impl Plan {
         Ok(())
     }
 
-    fn add_queue<'a>(&mut self, item: Item<'a>, left_out: &mut LeftOut<'a>) -> Result<(), String> {
+    fn add_queue<'a>(
+        &mut self,
+        item: Item<'a>,
+        release: Release,
+        left_out: &mut LeftOut<'a>,
+    ) -> Result<(), String> {
         let name = item.text("name")?;
         let kind = item.queue_type();
         let why = match kind {
             _ if name.starts_with("amq.") => "names that begin with 'amq.' are reserved".into(),
             "classic" | "quorum" => {
+                let mut arguments = item.object("arguments")?;
+                let lacking = release.adapt(&mut arguments, kind == "quorum");
+                self.unsupported.extend(lacking.iter().map(|what| format!("queue '{name}': {what}")));
                 self.definitions.queues.push(pb::QueueDefinition {
                     name: name.into(),
                     durable: item.flag_or("durable", true)?,
                     auto_delete: item.flag_or("auto_delete", false)?,
-                    arguments: item.arguments()?,
+                    arguments: Value::Object(arguments).to_string(),
                 });
                 return Ok(());
             }

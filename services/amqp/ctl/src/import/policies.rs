@@ -22,6 +22,10 @@ const ARGUMENTS: [&str; 10] = [
     "consumer-timeout",
 ];
 
+/// Of these and a queue's own argument, RabbitMQ takes the lower.
+const LIMITS: [&str; 6] =
+    ["expires", "message-ttl", "max-length", "max-length-bytes", "delivery-limit", "consumer-timeout"];
+
 /// The beginnings of the keys that only say where and how RabbitMQ stores a queue.
 const IGNORED: [&str; 7] = [
     "ha-",
@@ -89,6 +93,13 @@ impl Policy<'_> {
         Ok(prefix)
     }
 
+    /// Returns the number of replicas that the policy asks for, if it names one.
+    pub fn replicas(&self) -> Option<u64> {
+        let mirrors = self.definition.get("ha-params");
+        let mirrors = mirrors.and_then(|it| it.as_u64().or(it.as_array().map(|nodes| nodes.len() as u64)));
+        mirrors.max(self.definition.get("target-group-size").and_then(Value::as_u64))
+    }
+
     fn rules(&self) -> impl Iterator<Item = (&String, &Value)> {
         self.definition.iter().filter(|(key, _)| !is_among(key, &IGNORED))
     }
@@ -124,7 +135,9 @@ pub fn translate(
             Ok(prefix) if defaults.iter().any(|(higher, _)| prefix.starts_with(higher)) => {}
             Ok(prefix) => {
                 let arguments = policy.rules().map(|(key, value)| (format!("x-{key}"), value.clone()));
-                defaults.push((prefix, arguments.collect()));
+                let has_limit = LIMITS.iter().any(|key| policy.definition.contains_key(*key));
+                let precedence = has_limit.then(|| ("x-precedence".into(), "lower".into()));
+                defaults.push((prefix, arguments.chain(precedence).collect()));
             }
             Err(why) => {
                 left_out.push(policy);

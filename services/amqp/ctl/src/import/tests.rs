@@ -85,7 +85,14 @@ fn a_queue_gets_the_policy_of_the_highest_priority() {
         (3, "^a-exempt", "ha-mode"),
         (-1, r"^(?!amq\.)", "queue-mode"),
     ]);
-    assert_eq!(defaults, ["a-exempt: {}", r#"a: {"x-message-ttl":1}"#, r#": {"x-max-length":1}"#]);
+    assert_eq!(
+        defaults,
+        [
+            "a-exempt: {}",
+            r#"a: {"x-message-ttl":1,"x-precedence":"lower"}"#,
+            r#": {"x-max-length":1,"x-precedence":"lower"}"#
+        ]
+    );
     assert_eq!(unsupported, [""; 0]);
     assert_eq!(translate(&[(0, ".*", "ha-mode")]), (vec![], vec![]));
 }
@@ -116,6 +123,42 @@ fn a_policy_that_would_act_otherwise_here_is_named_and_spares_other_prefixes() {
         assert!(matches!(&unsupported[..], [only] if only.contains(why)), "{unsupported:?}");
         assert_eq!(Vec::from_iter(definitions.defaults.iter().map(|it| &it.prefix)), ["other"]);
     }
+}
+
+#[test]
+fn a_quorum_queue_keeps_what_it_keeps_in_its_release_or_is_named() {
+    let import = |version: Option<&str>, mut arguments: Value| {
+        arguments["x-queue-type"] = "quorum".into();
+        let file = json!({ "rabbit_version": version, "queues": [{ "name": "q", "arguments": arguments }] });
+        let mut plan = parse(&file, "any", None).unwrap();
+        (plan.definitions.queues.remove(0).arguments, plan.unsupported.join("; "))
+    };
+    for (version, is_unlimited, has_priorities) in [
+        (None, true, false),
+        (Some("3.13.7"), true, false),
+        (Some("4.0.0"), false, true),
+        (Some("4.2.5"), false, true),
+        (Some("4.10.0-rc.1"), true, true),
+    ] {
+        let (arguments, named) = import(version, json!({}));
+        let found = [arguments.contains(r#""x-implied-delivery-limit":-1"#), named.contains("priorities")];
+        assert_eq!(found, [is_unlimited, has_priorities], "{version:?}");
+    }
+    let own = json!({ "x-delivery-limit": 5, "x-max-priority": 9 });
+    assert_eq!(import(Some("4.2.5"), own.clone()).1, "");
+    assert!(import(Some("4.3.0"), own).1.contains("basic.nack"));
+    let (arguments, named) =
+        import(Some("4.3.0"), json!({ "x-delayed-retry-type": "all", "x-delayed-retry-min": 9 }));
+    assert!(!arguments.contains("retry") && named.contains("delayed retries"), "{arguments} {named}");
+}
+
+#[test]
+fn a_policy_that_asks_for_more_replicas_is_named() {
+    let policy =
+        json!({ "name": "ha", "pattern": "", "definition": { "ha-mode": "exactly", "ha-params": 3 } });
+    let mut plan = parse(&json!({ "policies": [policy] }), "any", None).unwrap();
+    [3, 2].into_iter().for_each(|replicas| plan.check_replicas(replicas));
+    assert_eq!(plan.unsupported, ["policy 'ha': its 3 replicas, since the virtual host has 2"]);
 }
 
 #[test]

@@ -160,6 +160,7 @@ impl Body {
                 frame::put_method(out, channel, &method);
                 None
             }
+            Reply::Moved(_) => None,
             Reply::Return(message) => Some(Body::begin(out, channel, &no_route(&message), message)),
             Reply::Delivery(delivery) => {
                 let mut stored = stored?;
@@ -199,7 +200,7 @@ impl Body {
 fn weight(reply: &Reply) -> usize {
     match reply {
         Reply::Delivery(Delivery { request: Request::Consume { .. }, .. }) => 0,
-        Reply::Delivery(_) | Reply::Method(_) => REPLY_OVERHEAD_BYTES,
+        Reply::Delivery(_) | Reply::Method(_) | Reply::Moved(_) => REPLY_OVERHEAD_BYTES,
         Reply::Return(message) => REPLY_OVERHEAD_BYTES + message.size(),
     }
 }

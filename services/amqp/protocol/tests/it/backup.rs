@@ -1,13 +1,14 @@
 //! The export of a virtual host, and its restore into another cluster.
 
 use bytes::Bytes;
+use quorate_amqp_wire::Value;
 use quorate_amqp_wire::method::*;
 use quorate_kv::{Revision, Storage};
 use quorate_protocol::EntryKind;
 use quorate_protocol::codec::Writer;
 use quorate_queues::{Entry, Export, ImportOutcome, ImportStep, Output, SavedRecord};
 
-use crate::client::{consume, declare, deliveries, error, get, short};
+use crate::client::{consume, declare, declare_with, deliveries, error, get, reject, short};
 use crate::cluster::{Cluster, REPEAT_TICKS};
 
 /// Returns the records, unless they are only a part.
@@ -69,7 +70,7 @@ fn assert_restored(cluster: &mut Cluster) {
     let state = &cluster.members[0].state;
     assert_eq!(Vec::from_iter(state.bindings("q").map(|it| it.exchange)), [short("amq.fanout")]);
     assert_eq!(state.census().connections, 1);
-    assert_eq!(deliveries(&cluster.call(client, consume("q"))), ["held*", "ready"]);
+    assert_eq!(deliveries(&cluster.call(client, consume("q"))), ["held*", "ready*"]);
     assert_eq!(error(&cluster.call(client, get("own"))).0, 404);
 }
 
@@ -122,4 +123,28 @@ fn records_that_refer_to_absent_ones_are_refused() {
     let finish = upload(&mut cluster, &records);
     assert_eq!(import(&mut cluster, finish), ImportOutcome::Damaged);
     assert!(cluster.members[0].state.is_restoring());
+}
+
+#[test]
+fn a_restore_keeps_the_level_and_does_not_count_as_disuse() {
+    let (mut source, client) = Cluster::at_level_7(1).and_queues([
+        declare_with("unused", [("x-expires", Value::I32(2_000))]),
+        declare_with("q", [("x-queue-type", "quorum".into())]),
+    ]);
+    source.publish(client, "q", ["m"]);
+    source.run_for(1);
+    let mut cluster = Cluster::new(1);
+    let finish = upload(&mut cluster, &export(&source).expect("no restore is running"));
+    cluster.run_for(10);
+    assert_eq!(import(&mut cluster, finish), ImportOutcome::Finished);
+    cluster.run_for(3);
+    assert_eq!(cluster.members[0].state.census().queues, 2);
+    cluster.run_for(8 * REPEAT_TICKS);
+    let client = cluster.connect(0);
+    for tag in 1..=25 {
+        cluster.call(client, get("q"));
+        cluster.call(client, reject(tag, true));
+    }
+    cluster.publish(client, "q", ["new"]);
+    assert_eq!(deliveries(&cluster.call(client, consume("q"))), ["m*", "new"]);
 }

@@ -214,12 +214,15 @@ pub fn deliveries(answers: &[Received]) -> Vec<String> {
 impl Cluster {
     /// Returns a single member, and a client that has declared these queues.
     pub fn with_queues(queues: impl IntoIterator<Item = QueueDeclare>) -> (Cluster, usize) {
-        let mut cluster = Cluster::new(1);
-        let client = cluster.connect(0);
+        Cluster::new(1).and_queues(queues)
+    }
+
+    pub fn and_queues(mut self, queues: impl IntoIterator<Item = QueueDeclare>) -> (Cluster, usize) {
+        let client = self.connect(0);
         for queue in queues {
-            assert_eq!(names(&cluster.call(client, queue)), ["queue.declare_ok"]);
+            assert_eq!(names(&self.call(client, queue)), ["queue.declare_ok"]);
         }
-        (cluster, client)
+        (self, client)
     }
 
     pub fn connect(&mut self, member: usize) -> usize {

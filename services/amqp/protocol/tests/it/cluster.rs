@@ -7,8 +7,9 @@ use quorate_amqp_wire::{Method, ShortString};
 use quorate_group::machine::{self, Input};
 use quorate_group::{Machine, Now, Replicated};
 use quorate_kv::{MemoryStorage, State};
+use quorate_protocol::codec::Writer;
 use quorate_protocol::{Ballot, Entry, EntryKind, Index, LogId, NodeId, Random, Role};
-use quorate_queues::{Action, Output, Reply, Report, VirtualHost, VirtualHostKind};
+use quorate_queues::{Action, Output, QUEUE_SAFEGUARDS, Reply, Report, VirtualHost, VirtualHostKind};
 
 pub const TICK_MS: u64 = 500;
 pub const FEED_TIMEOUT_TICKS: u32 = 20;
@@ -53,6 +54,11 @@ pub struct Cluster {
     pub leader: usize,
     /// The wall clock of all members, which tests may set. It stands still at 0, which means unknown.
     pub wall_ms: u64,
+    /// By how much the members' clocks are ahead of the leader's when they propose commands.
+    pub skew_ms: u64,
+    /// The result of the latest move.
+    pub moved: Option<u32>,
+    level: u32,
     /// The latest error on a channel.
     refusal: Option<(ConnectionKey, String)>,
     round: u64,
@@ -96,6 +102,13 @@ impl Socket {
 
 impl Cluster {
     pub fn new(members: usize) -> Cluster {
+        let mut cluster = Cluster::at_level_7(members);
+        cluster.raise_level();
+        cluster
+    }
+
+    /// Returns a cluster that applies its log as release 0.5 did.
+    pub fn at_level_7(members: usize) -> Cluster {
         let mut random = Random::new(1);
         let start = |member| Member::start(member, restore(&MemoryStorage::new()), random.next_u64());
         let mut cluster = Cluster {
@@ -105,6 +118,9 @@ impl Cluster {
             log: Vec::new(),
             leader: 0,
             wall_ms: START_MS,
+            skew_ms: 0,
+            moved: None,
+            level: 7,
             refusal: None,
             round: 0,
             now_ms: 0,
@@ -113,6 +129,12 @@ impl Cluster {
         cluster.elect(0);
         cluster.settle();
         cluster
+    }
+
+    pub fn raise_level(&mut self) {
+        self.level = QUEUE_SAFEGUARDS;
+        self.proposals.push(Writer::whole(&quorate_queues::Entry::Level(self.level)));
+        self.settle();
     }
 
     pub fn accept(&mut self, member: usize) -> usize {
@@ -143,6 +165,14 @@ impl Cluster {
         let socket = &mut self.sockets[socket];
         if let Stage::Open(key, _) = std::mem::take(&mut socket.stage) {
             self.members[socket.member].multiplexer.remove_connection(key);
+        }
+    }
+
+    /// Closes a socket as a member does that stops.
+    pub fn dismiss(&mut self, socket: usize) {
+        let socket = &mut self.sockets[socket];
+        if let Stage::Open(key, _) = std::mem::take(&mut socket.stage) {
+            self.members[socket.member].multiplexer.submit(key, [Action::Dismiss]);
         }
     }
 
@@ -188,7 +218,10 @@ impl Cluster {
 
     pub fn propose(&mut self, member: usize) {
         if !self.members[member].is_down {
-            self.proposals.extend(self.members[member].multiplexer.poll());
+            let multiplexer = &mut self.members[member].multiplexer;
+            let has_time = self.level >= QUEUE_SAFEGUARDS && self.wall_ms != 0;
+            multiplexer.set_time(if has_time { self.wall_ms + self.skew_ms } else { 0 });
+            self.proposals.extend(multiplexer.poll());
         }
     }
 
@@ -203,7 +236,7 @@ impl Cluster {
         let Member { state, machine, is_down: false, .. } = &mut self.members[member] else { return None };
         let entry = self.log.get(state.store().meta().applied_index as usize)?.clone();
         let mut outputs = Vec::new();
-        machine.apply(state, [machine::decode::<Kind>(entry, 7).unwrap()], now, &mut outputs);
+        machine.apply(state, [machine::decode::<Kind>(entry, self.level).unwrap()], now, &mut outputs);
         while state.store_mut().compact_step(usize::MAX) {}
         Some(self.take_outputs(member, outputs))
     }
@@ -214,6 +247,9 @@ impl Cluster {
         for (key, event) in events {
             if let Event::Reply { reply: Reply::Method(Method::ChannelClose(close)), .. } = &event {
                 self.refusal = Some((key, close.reply_text.to_string()));
+            }
+            if let Event::Reply { reply: Reply::Moved(count), .. } = event {
+                self.moved = Some(count);
             }
             let connection = self.sockets.iter_mut().find_map(|socket| match &mut socket.stage {
                 Stage::Open(own, connection) if *own == key => Some(connection),

@@ -120,9 +120,12 @@ fn a_dead_letter_at_least_once_waits_for_a_queue_with_room() {
 }
 
 #[test]
-fn a_purge_ends_the_dead_letters_that_wait() {
-    let (mut cluster, client) =
-        Cluster::with_queues([declare_with_dead_letters("q", "absent", &[NO_ROOM, AT_LEAST_ONCE])]);
+fn at_level_7_a_purge_ends_the_dead_letters_that_wait() {
+    let (mut cluster, client) = Cluster::at_level_7(1).and_queues([declare_with_dead_letters(
+        "q",
+        "absent",
+        &[NO_ROOM, AT_LEAST_ONCE],
+    )]);
     cluster.publish(client, "q", ["m"]);
     cluster.call(client, QueuePurge { queue: short("q"), ..Default::default() });
     cluster.run_for(3);
@@ -133,12 +136,12 @@ fn a_purge_ends_the_dead_letters_that_wait() {
 }
 
 #[test]
-fn dead_letters_that_wait_count_for_their_queue_and_end_with_it_at_once() {
-    let purge = Method::from(QueuePurge { queue: short("q"), ..Default::default() });
-    let delete = QueueDelete { queue: short("q"), ..Default::default() };
+fn dead_letters_that_wait_count_for_their_queue_and_then_for_its_remnant() {
+    let purge = |queue| Method::from(QueuePurge { queue, ..Default::default() });
+    let delete = |queue| Method::from(QueueDelete { queue, ..Default::default() });
     for (limit, end, reason) in [
-        (("x-max-length", I32(3)), purge, "purged"),
-        (("x-max-length-bytes", I32(6)), delete.clone().into(), "queue_deleted"),
+        (("x-max-length", I32(3)), purge as fn(_) -> _, "purged"),
+        (("x-max-length-bytes", I32(6)), delete, "queue_deleted"),
     ] {
         let rules =
             [limit, AT_LEAST_ONCE, ("x-overflow", "reject-publish".into()), ("x-message-ttl", I32(0))];
@@ -148,10 +151,15 @@ fn dead_letters_that_wait_count_for_their_queue_and_end_with_it_at_once() {
         assert_eq!(dropped(&cluster), [("maxlen", 2)]);
         let summary = cluster.members[0].state.queues("q", 0).next().unwrap();
         assert_eq!((summary.ready, summary.unacknowledged), (0, 3));
-        let other = cluster.connect(0);
-        let refused = cluster.call(other, QueueDelete { if_empty: true, ..delete.clone() });
-        assert!(error(&refused).1.ends_with("not empty"));
-        cluster.call(client, end);
+        for _queue_and_remnant in 0..2 {
+            assert_eq!(dropped(&cluster), [("maxlen", 2)]);
+            let holder = cluster.members[0].state.queues("", 0).find(|it| it.unacknowledged == 3);
+            let queue = holder.unwrap().name;
+            let other = cluster.connect(0);
+            let if_empty = QueueDelete { queue: queue.clone(), if_empty: true, ..Default::default() };
+            assert!(error(&cluster.call(other, if_empty)).1.ends_with("not empty"));
+            cluster.call(client, end(queue));
+        }
         assert_eq!(dropped(&cluster), [("maxlen", 2), (reason, 3)]);
         assert_eq!(cluster.members[0].state.usage(), Usage::default());
     }

@@ -123,3 +123,26 @@ fn invalid_defaults_change_nothing() {
     let dependent = declare_with("7", [("x-dead-letter-routing-key", "k".into())]);
     assert!(error(&cluster.call(client, dependent)).1.ends_with("routing_key_but_no_dlx_defined"));
 }
+
+#[test]
+fn with_the_precedence_of_a_policy_the_lower_limit_wins() {
+    let lower = ("x-precedence", Value::from("lower"));
+    let own = |name, limit| declare_with(name, [("x-max-length", I32(limit))]);
+    let (mut cluster, client) = Cluster::at_level_7(1).and_queues([own("low", 1), own("high", 4)]);
+    let policy = [("x-max-length", I32(2)), ("x-message-ttl", I32(500)), lower];
+    assert!(set(&mut cluster, "", &policy).unwrap_err().contains("cannot have a default"));
+    cluster.raise_level();
+    assert!(set(&mut cluster, "", &[("x-precedence", "mine".into())]).unwrap_err().contains("expected"));
+    cluster.publish(client, "high", ["m"; 3]);
+    assert!(set(&mut cluster, "", &policy).unwrap_err().contains("could drop messages"));
+    cluster.take_all(client, "high");
+    set(&mut cluster, "", &policy).unwrap();
+    cluster.call(client, declare_with("slow", [("x-message-ttl", I32(60_000))]));
+    let queues = ["low", "high", "slow"];
+    queues.into_iter().for_each(|queue| cluster.publish(client, queue, ["m"; 5]));
+    assert_eq!(queues.map(|queue| cluster.depth(client, queue)), [1, 2, 2]);
+    let shown = |queue| cluster.members[0].state.queues(queue, 0).next().unwrap().defaults.fields().count();
+    assert_eq!(queues.map(shown), [1, 2, 2]);
+    cluster.run_for(2);
+    assert_eq!(cluster.depth(client, "slow"), 0);
+}

@@ -46,7 +46,7 @@ fn messages_arrive_in_the_order_of_their_deadlines() {
         cluster.check_replicas();
         bodies
     });
-    assert_eq!(arrivals, ["zero negative huge word", "", "string fraction", "", "late"]);
+    assert_eq!(arrivals, ["zero negative huge word", "string fraction", "", "late", ""]);
 }
 
 #[test]
@@ -55,10 +55,12 @@ fn a_delayed_message_is_confirmed_at_once_and_routed_and_aged_after_its_delay() 
     cluster.call(client, ConfirmSelect::default());
     for key in ["later", "never"] {
         let publish = delayed(BasicPublish { mandatory: true, ..to("x", key) }, I32(5_000), key);
-        assert_eq!(names(&cluster.exchange(client, &publish)), ["basic.ack"]);
+        assert_eq!(names(&cluster.exchange(client, &publish)), ["basic.return", "basic.ack"]);
     }
+    let bound = delayed(BasicPublish { mandatory: true, ..to("x", "a.b") }, I32(50_000), "bound");
+    assert_eq!(names(&cluster.exchange(client, &bound)), ["basic.ack"]);
     cluster.call(client, bind("q", "x", "later"));
-    cluster.run_for(13);
+    cluster.run_for(12);
     let state = &cluster.members[0].state;
     assert_eq!([DropReason::Unroutable, DropReason::Expired].map(|it| state.dropped(it)), [1, 0]);
     assert_eq!(cluster.depth(client, "q"), 1);
@@ -135,7 +137,6 @@ fn the_due_delays_of_one_exchange_hold_up_neither_other_exchanges_nor_other_time
     cluster.exchange(client, &delayed(to("busy", ""), I32(400), "m").repeat(10));
     cluster.exchange(client, &delayed(to("x", "a.b"), I32(500), "m"));
     cluster.publish(client, "expiring", ["m"]);
-    cluster.run_for(1);
     cluster.tick(|_| true);
     for _ in 0..2 {
         cluster.run_once();

@@ -15,7 +15,7 @@ use crate::client::{
 };
 use crate::cluster::{Cluster, START_MS, TICK_MS};
 
-/// Two ticks. A TTL starts at the tick after its publish.
+/// Two ticks.
 const TTL: (&str, Value) = ("x-message-ttl", I32(2 * TICK_MS as i32));
 
 fn expired(cluster: &Cluster) -> u64 {
@@ -49,7 +49,7 @@ fn only_deadlines_keep_a_group_without_connections_active() {
         tick_alone(&mut cluster);
         (cluster.is_active(), expired(&cluster))
     });
-    assert_eq!(activity, [(true, 0), (true, 0), (true, 1), (true, 1), (false, 1), (false, 1)]);
+    assert_eq!(activity, [(true, 0), (true, 1), (true, 1), (false, 1), (false, 1), (false, 1)]);
 }
 
 #[test]
@@ -72,8 +72,8 @@ fn waiting_for_a_deadline_takes_no_entries_and_leaves_no_keys() {
     let keys = cluster.members[0].state.store().key_count();
     cluster.publish(client, "q", ["a", "b"]);
     cluster.run_for(200);
-    // The publishes, their start and their end.
-    assert_eq!((cluster.log.len(), expired(&cluster)), (entries + 3, 2));
+    // The publishes, their time of arrival, the start of the queue's timer, and its end.
+    assert_eq!((cluster.log.len(), expired(&cluster)), (entries + 4, 2));
     assert_eq!(cluster.members[0].state.store().key_count(), keys);
 }
 
@@ -101,7 +101,7 @@ fn a_wrong_clock_is_forgotten_and_an_unknown_one_starts_nothing() {
         assert_eq!(expired(&cluster), u64::from(wrong_ms != 0));
         cluster.wall_ms = START_MS;
         cluster.publish(client, "q", ["second"]);
-        cluster.run_for(2);
+        cluster.run_for(1);
         assert_eq!(expired(&cluster), u64::from(wrong_ms != 0));
         cluster.run_for(1);
         assert_eq!(expired(&cluster), 2);
@@ -114,7 +114,7 @@ fn deadlines_survive_a_restart_and_a_new_leader() {
     let client = cluster.connect(0);
     cluster.call(client, declare_with("q", [TTL]));
     cluster.publish(client, "q", ["m"]);
-    cluster.run_for(2);
+    cluster.run_for(1);
     let checkpoint = cluster.members[1].checkpoint();
     cluster.restart(1, &checkpoint);
     cluster.kill(0);

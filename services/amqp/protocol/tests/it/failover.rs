@@ -106,7 +106,7 @@ fn everything_confirmed_survives_the_restart_of_all_members() {
     let (mut cluster, client) = start();
     cluster.call(client, QueueDeclare { auto_delete: true, ..declare("temporary") });
     cluster.call(client, consume("temporary"));
-    cluster.publish(client, "temporary", ["gone"]);
+    cluster.publish(client, "temporary", ["kept"]);
     for member in 0..3 {
         let checkpoint = cluster.members[member].checkpoint();
         cluster.restart(member, &checkpoint);
@@ -115,7 +115,7 @@ fn everything_confirmed_survives_the_restart_of_all_members() {
     cluster.settle();
     assert_eq!(
         cluster.members[0].state.usage(),
-        Usage { messages: 2, message_bytes: 15, references: 2, backlog_bytes: 0 }
+        Usage { messages: 3, message_bytes: 30, references: 3, backlog_bytes: 0 }
     );
     assert_released(&mut cluster);
 }

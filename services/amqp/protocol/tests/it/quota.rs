@@ -18,7 +18,7 @@ fn usage(cluster: &Cluster) -> Usage {
     cluster.members[0].state.usage()
 }
 
-fn fan_out(cluster: &mut Cluster, client: usize, properties: &Properties, body: &[u8]) {
+pub fn fan_out(cluster: &mut Cluster, client: usize, properties: &Properties, body: &[u8]) {
     cluster.exchange(client, &message(1, to("amq.fanout", ""), properties, body));
 }
 
@@ -31,7 +31,7 @@ fn assert_idle(cluster: &mut Cluster) {
 }
 
 /// The queue `ballast` fills the virtual host. `q` and `other` are bound to `amq.fanout`.
-fn full() -> (Cluster, usize) {
+pub fn full() -> (Cluster, usize) {
     let (mut cluster, client) = Cluster::with_queues(
         ["ballast", "other", "dead"].map(declare).into_iter().chain([declare_with_dead_letters(
             "q",
@@ -46,7 +46,7 @@ fn full() -> (Cluster, usize) {
 }
 
 #[test]
-fn dead_letters_that_multiply_stop_above_the_quota_and_end_with_their_queues() {
+fn dead_letters_that_multiply_stop_above_the_quota_and_end_with_their_remnants() {
     let names = ["a", "b", "c", "d", "e"];
     let rules = [("x-message-ttl", I32(0)), ("x-dead-letter-exchange", "amq.fanout".into())];
     let (mut cluster, client) = Cluster::with_queues(names.map(|name| declare_with(name, rules)));
@@ -57,8 +57,10 @@ fn dead_letters_that_multiply_stop_above_the_quota_and_end_with_their_queues() {
         assert!(usage(&cluster).message_bytes < MIN_HEADROOM_BYTES + 3 * MIB as u64);
     }
     assert_idle(&mut cluster);
-    for queue in names {
-        cluster.call(client, QueueDelete { queue: short(queue), ..Default::default() });
+    for _queues_and_remnants in 0..2 {
+        for queue in Vec::from_iter(cluster.members[0].state.queues("", 0).map(|it| it.name)) {
+            cluster.call(client, QueueDelete { queue, ..Default::default() });
+        }
     }
     cluster.run_for(1);
     assert_eq!(usage(&cluster), Usage::default());

@@ -1,8 +1,9 @@
 //! When the messages that have a TTL have arrived.
 //!
 //! A publish carries no time, because only the leader's clock counts. The next
-//! [`Entry::Expire`](crate::Entry::Expire) gives one time to all messages up to an id. That takes one record,
-//! and rewrites no reference. The record stays as long as a reference needs it.
+//! [`Entry::Arrivals`](crate::Entry::Arrivals) or [`Entry::Expire`](crate::Entry::Expire) gives one time to
+//! all messages up to an id. That takes one record, and rewrites no reference. The record stays as long as a
+//! reference needs it.
 
 use alloc::collections::BTreeMap;
 use core::ops::Bound;
@@ -35,6 +36,11 @@ impl Arrivals {
 
     pub fn has_untimed(&self) -> bool {
         !self.untimed.is_empty()
+    }
+
+    /// Considers the messages after `last_id`.
+    pub fn shortest_untimed_ttl(&self, last_id: u64) -> Option<u64> {
+        self.untimed.range((last_id.saturating_add(1), 0)..).map(|((_, ttl), _)| *ttl).min()
     }
 
     /// Returns true if a reference has expired at one of these times, but not at the other.

@@ -39,6 +39,10 @@ impl Backlog {
         self.commands.insert(id, deferred);
     }
 
+    pub fn first(&self, connection: ConnectionId) -> Option<&Action> {
+        self.turns.first(connection).map(|id| &self.commands[id].action)
+    }
+
     pub fn pop(&mut self, connection: ConnectionId) -> Option<Action> {
         let id = self.turns.pop(connection)?;
         let action = self.commands.remove(id).action;

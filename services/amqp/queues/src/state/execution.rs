@@ -15,6 +15,7 @@ mod dispatch;
 mod dropping;
 mod exchanges;
 mod expiry;
+mod moving;
 mod publishing;
 mod queues;
 mod settling;
@@ -65,6 +66,10 @@ pub(super) struct Execution<'a> {
     nonce: u64,
     /// Only an [`Entry::Expire`] has a quota, and only it routes dead letters and delayed messages.
     quota_bytes: u64,
+    /// When the entry was proposed, by the clock of its member; `u64::MAX` if it does not say.
+    proposed_ms: u64,
+    /// The connection that is being closed ends for no fault of its client.
+    is_dismissing: bool,
 }
 
 /// An exchange or a queue, as error texts name it.
@@ -93,6 +98,8 @@ impl<'a> Execution<'a> {
             executed: BTreeMap::new(),
             nonce: 0,
             quota_bytes: 0,
+            proposed_ms: u64::MAX,
+            is_dismissing: false,
         }
     }
 
@@ -106,6 +113,19 @@ impl<'a> Execution<'a> {
             Entry::Expire { now_ms, last_id, quota_bytes, leading_since_ms } => {
                 self.quota_bytes = quota_bytes;
                 self.expire(now_ms, last_id, leading_since_ms);
+                None
+            }
+            Entry::Resume { now_ms } => {
+                self.set_time(now_ms);
+                self.resume();
+                None
+            }
+            Entry::Arrivals(times) => {
+                times.into_iter().for_each(|(last_id, time)| self.content.arrivals.set_time(last_id, time));
+                None
+            }
+            Entry::Level(_) => {
+                self.run_and_dispatch(Self::follow_level);
                 None
             }
             Entry::Import { .. } => return None,
@@ -138,13 +158,17 @@ impl<'a> Execution<'a> {
             self.declare_standard_exchanges();
         }
         for connection in self.content.clients.connections_of(member) {
-            self.disconnect(connection);
+            self.dismiss(connection);
         }
         self.dispatch();
     }
 
     /// Executes or defers a command.
     fn accept(&mut self, member: NodeId, Command { connection: number, action }: Command) {
+        if let Action::Time { now_ms } = action {
+            self.proposed_ms = now_ms;
+            return;
+        }
         let Some(connection) = self.content.clients.connection(member, number) else {
             self.note_executed(member, number, &action);
             if let Action::Connect { wants_cancel } = action {
@@ -154,9 +178,9 @@ impl<'a> Execution<'a> {
         };
         // Clients that reconnect again and again could fill the backlog without end. So when it is far beyond
         // its limit, a client that has gone loses its deferred commands, none of which has been answered.
-        let is_abandoned =
-            action == Action::Disconnect && self.content.backlog.bytes() >= 4 * MAX_BACKLOG_BYTES;
-        if !is_abandoned && (self.work >= ENTRY_WORK || self.content.backlog.turns.has(connection)) {
+        let is_abandoned = action.is_last() && self.content.backlog.bytes() >= 4 * MAX_BACKLOG_BYTES;
+        let is_behind = self.work >= ENTRY_WORK || self.content.backlog.turns.has(connection);
+        if !is_abandoned && (is_behind || self.must_wait(self.source_of(connection, &action))) {
             let id = DeferredId(self.content.counters.next_id());
             return self.content.backlog.push(id, Deferred { connection, action });
         }
@@ -164,14 +188,21 @@ impl<'a> Execution<'a> {
     }
 
     /// Executes deferred commands, in an entry of their own. A connection's turn lasts until its work is
-    /// done.
+    /// done. A command that must wait ends the entry.
     fn resume(&mut self) {
+        let mut is_waiting = false;
         while self.work < ENTRY_WORK
+            && !is_waiting
             && let Some(connection) = self.content.backlog.turns.next()
         {
             while self.work < ENTRY_WORK
-                && let Some(action) = self.content.backlog.pop(connection)
+                && let Some(action) = self.content.backlog.first(connection)
             {
+                is_waiting = self.must_wait(self.source_of(connection, action));
+                if is_waiting {
+                    break;
+                }
+                let Some(action) = self.content.backlog.pop(connection) else { break };
                 self.execute_and_dispatch(connection, action);
             }
             self.content.backlog.turns.end_turn(connection, self.content.counters.next_id());
@@ -189,7 +220,7 @@ impl<'a> Execution<'a> {
     }
 
     fn note_executed(&mut self, member: NodeId, number: u64, action: &Action) {
-        if member == self.replies.member && *action != Action::Disconnect {
+        if member == self.replies.member && !action.is_last() {
             *self.executed.entry(number).or_default() += action.weight();
         }
     }
@@ -214,7 +245,8 @@ impl<'a> Execution<'a> {
         let (channel, result) = match action {
             Action::Credit { deliveries } => return self.credit(connection, deliveries),
             Action::Disconnect => return self.disconnect(connection),
-            Action::Connect { .. } => return,
+            Action::Dismiss => return self.dismiss(connection),
+            Action::Connect { .. } | Action::Time { .. } => return,
             _ if self.content.clients.connections[connection].is_closing => return,
             Action::Raise { channel, exception } => (channel, Err(exception)),
             Action::Method { channel, method } => {
@@ -230,6 +262,11 @@ impl<'a> Execution<'a> {
             Action::SetDefaults { channel, change } => {
                 let open = self.open_channel(connection, channel);
                 (channel, open.and_then(|open| open.map_or(Ok(()), |_| self.set_defaults(change))))
+            }
+            Action::Move { channel, from, to, count } => {
+                let open = self.open_channel(connection, channel);
+                let run = |open| self.move_messages(open, &from, &to, count);
+                (channel, open.and_then(|open| open.map_or(Ok(()), run)))
             }
             Action::Commit { channel, operations } => {
                 let result = self

@@ -9,6 +9,7 @@ use quorate_protocol::{NodeId, layout};
 use super::records::QueueId;
 use super::{Defaults, REPLY_TO, VirtualHost};
 use crate::command::Message;
+use crate::rules;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Census {
@@ -27,7 +28,7 @@ pub struct QueueSummary {
     /// For [about](super::ages) how long the oldest ready message has been in the queue.
     pub oldest_age_ms: u64,
     pub arguments: Table,
-    /// The further arguments that the queue has from its [`Defaults`].
+    /// The arguments that the queue has from its [`Defaults`].
     pub defaults: Table,
     pub is_durable: bool,
     pub is_exclusive: bool,
@@ -65,16 +66,24 @@ impl<S: Storage> VirtualHost<S> {
             let queue = &self.content.topology.queues[id];
             let oldest = self.content.lists.oldest(queue.ready);
             let defaults = self.content.topology.defaults_for(&queue.name);
-            let is_declared = |name: &[u8]| queue.arguments.fields().any(|(own, _)| own == name);
+            let letters_in_remnant = self.content.letters_in_remnant(id);
+            let is_in_force = |name| {
+                letters_in_remnant == 0
+                    && rules::is_in_force(name, &queue.arguments, &defaults, self.content.level)
+            };
             QueueSummary {
                 name: queue.name.clone(),
                 ready: self.content.lists.count(queue.ready) as u64,
                 unacknowledged: self.content.unacknowledged.get(id)
-                    + self.content.letters.postponed_count(queue.ready),
+                    + self.content.letters.postponed_count(queue.ready)
+                    + letters_in_remnant,
                 consumers: self.content.clients.consumers_by_queue().count(id) as u64,
                 oldest_age_ms: oldest.map_or(0, |message| self.content.ages.age_ms(message, now_ms)),
                 arguments: queue.arguments.clone(),
-                defaults: defaults.fields().filter(|(name, _)| !is_declared(name)).collect(),
+                defaults: defaults
+                    .fields()
+                    .filter(|(name, _)| str::from_utf8(name).is_ok_and(is_in_force))
+                    .collect(),
                 is_durable: queue.is_durable,
                 is_exclusive: queue.owner.is_some(),
                 is_auto_delete: queue.is_auto_delete,
@@ -100,12 +109,12 @@ impl<S: Storage> VirtualHost<S> {
         })
     }
 
-    /// Returns a queue's ready messages in the order of delivery, and whether each has been delivered before.
+    /// Returns a queue's ready messages in the order of delivery, and whether each counts as redelivered.
     pub fn peek(&self, queue: &str) -> impl Iterator<Item = (Message, bool)> {
         let topology = &self.content.topology;
         let lists = topology.queue_named(queue).map(|id| topology.queues[id].ready);
         let references = lists.into_iter().flat_map(|list| self.content.lists.iter(list));
-        references.filter_map(|reference| Some((self.message(reference.message)?, reference.returns != 0)))
+        references.filter_map(|it| Some((self.message(it.message)?, self.content.is_redelivered(it))))
     }
 
     /// Returns the member whose connection has this exclusive queue.

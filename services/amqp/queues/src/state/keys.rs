@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 
 use crate::output::MessageId;
 
-/// This key and [`IMPORT`] have no number.
+/// This key, [`COUNTERS`] and [`IMPORT`] have no number.
+pub const LEVEL: u8 = 0;
 pub const COUNTERS: u8 = 1;
 /// By member.
 pub const FEED: u8 = 2;

@@ -2,6 +2,11 @@
 //!
 //! The leader's next entry routes them: it has the time for their headers, and can bound the work of copying
 //! them. The letters of one queue keep their order, and the queues take turns.
+//!
+//! A letter that must wait is *postponed*, and counts for its queue. When that is purged or deleted, a
+//! *remnant* takes its place: an empty queue with the id of the list that has ended. It shows the letters to
+//! operators, who discard them by deleting it, and it ends with the last of them. Without a remnant, letters
+//! that can never be routed would fill the virtual host unseen.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +31,7 @@ pub struct Letter {
     pub list: ListId,
     pub reason: DropReason,
     pub route: DeadLetterRoute,
-    /// The letter is not in line, but waits for a timer. A purge or a deletion of its queue ends it.
+    /// The letter is not in line, but waits for a timer.
     pub is_postponed: bool,
 }
 
@@ -93,11 +98,16 @@ impl Letters {
         letter
     }
 
-    /// Notes that a queue's list has ended.
+    /// Notes that a list has neither a queue nor a remnant any more.
     pub fn abandon(&mut self, list: ListId) {
         if self.postponed.count(list) != 0 {
             self.abandoned.insert(list);
         }
+    }
+
+    /// Notes that a list has got a remnant.
+    pub fn adopt(&mut self, list: ListId) {
+        self.abandoned.remove(&list);
     }
 
     pub fn next_abandoned(&self) -> Option<LetterId> {

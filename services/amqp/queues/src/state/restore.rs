@@ -23,7 +23,8 @@ use crate::output::MessageId;
 const KEY: Malformed = Malformed("virtual host: key");
 
 /// A record is loaded after those that it refers to.
-const ORDER: [u8; 21] = [
+const ORDER: [u8; 22] = [
+    keys::LEVEL,
     keys::IMPORT,
     keys::COUNTERS,
     keys::FEED,
@@ -54,7 +55,7 @@ impl<S: Storage> Replicated for VirtualHost<S> {
         let mut content = Content::default();
         content.load_kinds(&store, &[keys::IMPORT])?;
         if content.import.as_ref().is_some_and(|import| !import.is_finished) {
-            content.load_kinds(&store, &[keys::FEED])?;
+            content.load_kinds(&store, &[keys::LEVEL, keys::FEED])?;
         } else {
             content = Content::load_all(&store)?;
         }
@@ -115,6 +116,7 @@ impl Content {
     ) -> Result<(), Malformed> {
         let (kind, numbers) = keys::parse(key).ok_or(KEY)?;
         match (kind, &numbers[..]) {
+            (keys::LEVEL, []) => self.level = Reader::whole(value()?)?,
             (keys::COUNTERS, []) => self.counters = Reader::whole(value()?)?,
             (keys::IMPORT, []) => self.import = Some(Reader::whole(value()?)?),
             (keys::MESSAGE, &[id, size]) => self.messages.load(MessageId(id), size.try_into().or(Err(KEY))?),
@@ -181,7 +183,7 @@ impl Content {
     }
 
     fn load_timed_record(&mut self, kind: u8, id: u64, value: Bytes) -> Result<(), Malformed> {
-        let Content { topology, clients, lists, messages, arrivals, ages, letters, .. } = self;
+        let Content { topology, clients, messages, arrivals, ages, letters, .. } = self;
         match kind {
             keys::ARRIVAL => arrivals.load(id, Reader::whole(value)?),
             keys::AGE_MARK => ages.load(id, Reader::whole(value)?),
@@ -191,8 +193,8 @@ impl Content {
                 messages.retain(letter.message);
                 let list = letter.list;
                 letters.push(LetterId(id), letter);
-                if !lists.is_owned(list) {
-                    letters.abandon(list);
+                if !self.has_place_for_letters(list) {
+                    self.letters.abandon(list);
                 }
             }
             keys::LETTER_TURN => require(letters.turns.load(QueueId(id), Reader::whole(value)?))?,

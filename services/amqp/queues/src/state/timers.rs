@@ -20,7 +20,7 @@ use crate::output::MessageId;
 pub enum Purpose {
     /// The first message of a queue may have to be dropped.
     Head(QueueId),
-    /// The queue's `x-expires`.
+    /// The queue's `x-expires`, or the [grace](crate::limits::AUTO_DELETE_GRACE_MS) of an auto-delete queue.
     Unused(QueueId),
     /// The `x-consumer-timeout` of the delivery with this tag.
     Delivery(ChannelId, u64),

@@ -26,7 +26,7 @@ pub(super) struct Import {
     pages: u64,
     pub is_finished: bool,
     /// The last id that was in use when it finished. Every later client takes a higher one.
-    last_id: u64,
+    pub last_id: u64,
 }
 
 layout!(struct Import { origin, attempt, pages, is_finished, last_id });
@@ -57,7 +57,7 @@ impl Export {
     }
 }
 
-/// Feeds belong to the members of one cluster, and their generations must never go back.
+/// The level and the feeds belong to one cluster, and must never go back.
 fn is_saved(key: &[u8]) -> bool {
     key.first().is_some_and(|kind| *kind != keys::FEED && (keys::COUNTERS..keys::IMPORT).contains(kind))
 }
@@ -106,7 +106,8 @@ impl<S: Storage> VirtualHost<S> {
             let deletion = kv::Command::DeleteRange(DeleteRange { range, prev_kv: false });
             self.store.execute_by(&Principal::Node, index, &deletion);
         }
-        self.content = Content { feeds: core::mem::take(&mut self.content.feeds), ..Content::default() };
+        let feeds = core::mem::take(&mut self.content.feeds);
+        self.content = Content { level: self.content.level, feeds, ..Content::default() };
         let origin = Bytes::copy_from_slice(origin);
         self.set_import(Import { origin, attempt: index, pages: 0, is_finished: false, last_id: 0 });
         ImportOutcome::Accepted { attempt: index }
@@ -116,6 +117,10 @@ impl<S: Storage> VirtualHost<S> {
         let Ok(content) = Content::load_all(&self.store) else { return ImportOutcome::Damaged };
         self.content = content;
         self.content.import = None;
+        if self.has_safeguards() {
+            // The backup may be of a lower level.
+            self.apply(Entry::Level(self.content.level), replies.reborrow());
+        }
         for member in self.content.clients.members() {
             // Opening a feed closes the connections that the member had before.
             let feed = self.content.feeds.next_id(member);

@@ -38,8 +38,12 @@ impl<O: Copy + Ord + Into<u64>, I: Copy + Ord + Into<u64>> Turns<O, I> {
         }
     }
 
+    pub fn first(&self, owner: O) -> Option<I> {
+        self.lines.first(owner)
+    }
+
     pub fn pop(&mut self, owner: O) -> Option<I> {
-        let item = self.lines.first(owner)?;
+        let item = self.first(owner)?;
         self.lines.remove(owner, item);
         if self.lines.count(owner) == 0 {
             self.leave(owner);

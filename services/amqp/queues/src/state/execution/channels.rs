@@ -34,6 +34,13 @@ impl Execution<'_> {
         self.content.lists.orphan(connection.unwritten);
     }
 
+    /// Ends a connection for no fault of its client, which is likely to come back.
+    pub(super) fn dismiss(&mut self, id: ConnectionId) {
+        self.is_dismissing = self.content.has_safeguards();
+        self.disconnect(id);
+        self.is_dismissing = false;
+    }
+
     pub(super) fn raise(&mut self, connection: ConnectionId, number: u16, exception: Exception) {
         if exception.is_fatal(number) {
             self.close_connection(connection);

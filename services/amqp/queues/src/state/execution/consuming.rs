@@ -3,14 +3,17 @@
 use quorate_amqp_wire::method::{
     BasicCancel, BasicCancelOk, BasicConsume, BasicConsumeOk, BasicGet, BasicGetEmpty, BasicQos, BasicQosOk,
 };
-use quorate_amqp_wire::{Exception, ReplyCode};
+use quorate_amqp_wire::{Exception, Method, ReplyCode};
 
+use super::queues::GENERATED_PREFIX;
 use super::{Execution, REPLY_TO};
-use crate::limits;
+use crate::command::Action;
+use crate::limits::{self, AUTO_DELETE_GRACE_MS};
 use crate::output::Request;
 use crate::rules::ConsumerRules;
 use crate::state::clients::{Consumer, Obstacle};
-use crate::state::records::{ChannelId, ConsumerId, QueueId};
+use crate::state::records::{ChannelId, ConnectionId, ConsumerId, QueueId};
+use crate::state::timers::{Deadline, Purpose};
 
 impl Execution<'_> {
     pub(super) fn consume(&mut self, channel: ChannelId, consume: BasicConsume) -> Result<(), Exception> {
@@ -69,6 +72,7 @@ impl Execution<'_> {
             is_exclusive: consume.exclusive,
         };
         self.content.clients.add_consumer(ConsumerId(id), consumer);
+        self.end_grace(queue);
         self.renew(queue);
         self.to_dispatch.push_back(queue);
     }
@@ -94,12 +98,15 @@ impl Execution<'_> {
             clients.rotate(next, self.content.counters.next_id());
             self.to_dispatch.push_back(queue);
         }
-        if clients.consumers_by_queue().count(queue) == 0
-            && self.content.topology.queues[queue].is_auto_delete
-        {
-            self.remove_queue(queue);
-        } else {
+        let record = &self.content.topology.queues[queue];
+        if clients.consumers_by_queue().count(queue) != 0 || !record.is_auto_delete {
             self.renew(queue);
+        } else if self.is_dismissing && !record.name.starts_with(GENERATED_PREFIX) {
+            // A client that comes back cannot declare a generated name again.
+            let grace_ms = record.rules.expires_ms.unwrap_or(u64::MAX).min(AUTO_DELETE_GRACE_MS);
+            self.set_timer(Purpose::Unused(queue), Deadline::After(grace_ms));
+        } else {
+            self.remove_queue(queue);
         }
     }
 
@@ -118,6 +125,29 @@ impl Execution<'_> {
         self.answer(id, BasicQosOk {});
         self.to_wake.push(Obstacle::Channel(id));
         Ok(())
+    }
+
+    /// Returns the queue whose first message an action takes, if it is one that would report an empty queue.
+    pub(super) fn source_of(&self, connection: ConnectionId, action: &Action) -> Option<QueueId> {
+        let (number, name) = match action {
+            Action::Method { channel, method: Method::BasicGet(get) } => (channel, &get.queue),
+            Action::Move { channel, from, .. } => (channel, from),
+            _ => return None,
+        };
+        let channel = self.open_channel(connection, *number).ok()??;
+        self.find_queue(channel, &self.queue_name(channel, name.clone()).ok()?).ok()
+    }
+
+    /// Trims the [source](Self::source_of) of an action. Returns true if that must be deferred, because the
+    /// queue has messages but cannot deliver one yet.
+    pub(super) fn must_wait(&mut self, source: Option<QueueId>) -> bool {
+        let Some(queue) = source.filter(|_| self.content.has_safeguards()) else { return false };
+        let must_wait = !self.trim(queue) && self.ready_count(queue) != 0;
+        self.to_dispatch.push_back(queue);
+        if must_wait {
+            self.dispatch();
+        }
+        must_wait
     }
 
     /// Neither prefetch nor credit applies: the member bounds the requests that it reads from a client.

@@ -1,15 +1,21 @@
 //! Routes dead letters. A letter ends in the same step in which its queues get the new message, so no failure
 //! can lose or repeat it.
 
+use alloc::format;
+
+use quorate_amqp_wire::{ShortString, Table};
+
 use super::Execution;
 use super::publishing::Routed;
 use crate::deaths::{Death, Trail};
 use crate::drops::DropReason;
 use crate::limits::{CLEANUP_STEP, COPY_WORK_BYTES};
 use crate::matching::Steps;
+use crate::rules::{Overflow, QueueRules};
 use crate::state::letters::Letter;
-use crate::state::records::LetterId;
+use crate::state::records::{LetterId, ListId, QueueId};
 use crate::state::timers::{Deadline, Purpose};
+use crate::state::topology::Queue;
 use crate::stored::Stored;
 
 /// The pause between the attempts of the strategy `at-least-once` doubles within these bounds.
@@ -19,11 +25,22 @@ const LAST_RETRY_MS: u64 = 180_000;
 impl Execution<'_> {
     /// `waited` is the deadline that has ended. It has no duration before the first attempt.
     pub(super) fn forward(&mut self, letter: Letter, waited: Deadline) {
-        let has_queue = self.content.lists.is_owned(letter.list);
-        if letter.is_postponed && !has_queue {
+        let list = letter.list;
+        self.route_or_postpone(letter, waited);
+        if let Some(remnant) = self.content.remnant_of(list)
+            && self.content.letters.postponed_count(list) == 0
+        {
+            self.remove_queue(remnant);
+        }
+    }
+
+    fn route_or_postpone(&mut self, letter: Letter, waited: Deadline) {
+        let has_place = self.content.has_place_for_letters(letter.list);
+        if letter.is_postponed && !has_place {
             return self.drop_with_queue(&letter);
         }
-        let may_wait = letter.route.is_at_least_once && has_queue;
+        let can_postpone = has_place || self.content.has_safeguards();
+        let may_wait = letter.route.is_at_least_once && can_postpone;
         let message = letter.message;
         match self.route_letter(&letter, may_wait) {
             Ok(routed) => {
@@ -34,10 +51,9 @@ impl Execution<'_> {
                     self.quota_bytes,
                 ) {
                     None => _ = self.enqueue(routed),
-                    Some(lacks) if has_queue => {
+                    Some(lacks) if can_postpone => {
                         return self.postpone(letter, Deadline::Stalled { lacks, message });
                     }
-                    // It would have waited in its queue, and has ended with the other messages there.
                     Some(_) => return self.drop_with_queue(&letter),
                 }
             }
@@ -50,6 +66,34 @@ impl Execution<'_> {
         self.content.messages.release(message);
     }
 
+    /// Takes care of the postponed letters of a list that a purge or a deletion of its queue has ended.
+    pub(super) fn leave_letters(&mut self, list: ListId, queue: &str) {
+        if self.content.has_safeguards() && self.content.letters.postponed_count(list) != 0 {
+            self.create_remnant(list, queue);
+        } else {
+            self.content.letters.abandon(list);
+        }
+    }
+
+    /// A remnant refuses messages, since it can end at any time.
+    fn create_remnant(&mut self, list: ListId, queue: &str) {
+        let remnant = Queue {
+            name: ShortString::truncated(&format!("amq.dead-letters.{}.{queue}", list.0)),
+            owner: None,
+            ready: self.create_list(),
+            arguments: Table::default(),
+            rules: QueueRules {
+                max_length: Some(0),
+                overflow: Overflow::RejectPublish,
+                ..QueueRules::default()
+            },
+            is_durable: true,
+            is_auto_delete: false,
+        };
+        self.content.topology.add_queue(QueueId(list.0), remnant);
+        self.content.letters.adopt(list);
+    }
+
     pub(super) fn drop_abandoned_letters(&mut self) {
         for _ in 0..CLEANUP_STEP + self.content.messages.new_count() {
             let Some(id) = self.content.letters.next_abandoned() else { break };
@@ -59,7 +103,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Ends a letter whose queue has been purged or deleted.
+    /// Ends a letter that has neither a queue nor a remnant.
     fn drop_with_queue(&mut self, letter: &Letter) {
         let is_purged = self.content.topology.queues.get(letter.queue).is_some();
         let reason = if is_purged { DropReason::Purged } else { DropReason::QueueDeleted };
@@ -68,6 +112,9 @@ impl Execution<'_> {
     }
 
     fn postpone(&mut self, letter: Letter, deadline: Deadline) {
+        if !self.content.has_place_for_letters(letter.list) {
+            self.create_remnant(letter.list, &letter.queue_name);
+        }
         let id = LetterId(self.content.counters.next_id());
         self.set_timer(Purpose::Retry(letter.queue, id), deadline);
         self.content.letters.push(id, Letter { is_postponed: true, ..letter });

@@ -11,7 +11,7 @@ use crate::arguments::precondition_failed;
 use crate::command::DefaultsChange;
 use crate::limits;
 use crate::rules::{self, DeadLetterRoute, Overflow, QueueRules};
-use crate::state::records::{DefaultsId, QueueId};
+use crate::state::records::{DefaultsId, ListId, QueueId};
 use crate::state::timers::Purpose;
 use crate::state::topology::Defaults;
 
@@ -22,7 +22,8 @@ impl Execution<'_> {
         let current = topology.defaults.iter().find(|(_, it)| it.prefix == prefix).map(|(id, _)| id);
         let wanted = arguments.map(|arguments| Defaults { prefix: prefix.clone(), arguments });
         if let Some(wanted) = &wanted {
-            rules::check_defaults(&wanted.arguments, format!("the defaults of the prefix '{prefix}'"))?;
+            let subject = format!("the defaults of the prefix '{prefix}'");
+            rules::check_defaults(&wanted.arguments, subject, self.content.level)?;
             limits::DEFAULTS.check(topology.defaults.count() + usize::from(current.is_none()))?;
         }
         let others = topology.defaults.values().filter(|it| it.prefix != prefix);
@@ -43,6 +44,14 @@ impl Execution<'_> {
         Ok(())
     }
 
+    /// Brings the records of a lower level, or of a backup, into agreement with the present level.
+    pub(super) fn follow_level(&mut self) {
+        let content = &mut *self.content;
+        content.topology.queues.iter().for_each(|(id, _)| content.letters.adopt(ListId(id.0)));
+        let defaults = Vec::from_iter(content.topology.defaults.values().cloned());
+        self.changed_rules("", &defaults).into_iter().for_each(|(queue, rules)| self.set_rules(queue, rules));
+    }
+
     /// Returns the queues with this prefix that would have other rules under these defaults.
     fn changed_rules(&mut self, prefix: &str, defaults: &[Defaults]) -> Vec<(QueueId, QueueRules)> {
         let topology = &self.content.topology;
@@ -51,9 +60,10 @@ impl Execution<'_> {
         for (id, queue) in queues.take_while(|(_, queue)| queue.name.starts_with(prefix)) {
             self.work += 1 + queue.arguments.as_bytes().len() / limits::HEADER_STEP_BYTES;
             // Both tables have been checked, and so the rules are valid.
-            let rules =
-                QueueRules::parse(&queue.arguments, &Defaults::choose(defaults, &queue.name), &queue.name);
-            let rules = rules.ok().filter(|rules| *rules != queue.rules && !is_reply_queue(&queue.name));
+            let defaults = Defaults::choose(defaults, &queue.name);
+            let rules = QueueRules::parse(&queue.arguments, &defaults, &queue.name, self.content.level);
+            let is_exempt = is_reply_queue(&queue.name) || self.content.letters_in_remnant(id) != 0;
+            let rules = rules.ok().filter(|rules| *rules != queue.rules && !is_exempt);
             changed.extend(rules.map(|rules| (id, rules)));
         }
         changed

@@ -1,5 +1,7 @@
 //! Routes delayed messages. The bindings at the end of the delay count, and a message's TTL begins then.
 
+use quorate_amqp_wire::Exception;
+
 use super::Execution;
 use super::publishing::Routed;
 use crate::drops::DropReason;
@@ -25,6 +27,22 @@ impl Execution<'_> {
             Err(reason) => self.content.counters.count_dropped(reason, 1),
         }
         self.content.messages.release(message);
+    }
+
+    /// Returns true if a message reaches no queue: neither at once, nor after its delay if the bindings stay
+    /// as they are.
+    pub(super) fn is_unroutable(&mut self, routed: &Routed, steps: &mut Steps) -> Result<bool, Exception> {
+        let Routed { stored, reached, .. } = routed;
+        if !reached.queues.is_empty() || reached.delays.is_empty() || !self.content.has_safeguards() {
+            return Ok(reached.count() == 0);
+        }
+        let headers = delay::mark_as_served(&stored.message.properties).headers();
+        for (exchange, _) in &reached.delays {
+            if self.route(Some(*exchange), stored, &headers, steps)?.count() != 0 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     pub(super) fn drop_abandoned_delays(&mut self) {

@@ -48,7 +48,7 @@ impl Execution<'_> {
     ) {
         while is_at_risk(self)
             && let Some(head) = self.content.lists.first(self.content.topology.queues[queue].ready)
-            && (head.message == arriving || !self.has_expired(head))
+            && (head.message == arriving || !self.has_expired(head) && !self.is_doubtful(head))
             && (self.offer_head(queue) || self.offer_head_on_overdraft(queue))
         {}
     }
@@ -141,7 +141,7 @@ impl Execution<'_> {
         if let Some(timeout_ms) = timeout_ms {
             self.set_timer(Purpose::Delivery(id, tag), Deadline::After(timeout_ms));
         }
-        let is_redelivered = returns != 0;
+        let is_redelivered = self.content.is_redelivered(&reference);
         self.reply(id, Reply::Delivery(Delivery { request, tag, is_redelivered, message, delivery_count }));
         self.to_dispatch.push_back(reference.queue);
     }

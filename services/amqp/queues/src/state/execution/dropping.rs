@@ -1,5 +1,8 @@
 //! Drops the messages that a queue's rules do not let it keep. Only a queue's first message expires, or gives
 //! way to a length limit.
+//!
+//! The state's time is that of the leader's last entry. A message that has not expired by it, but by the time
+//! of the present entry, is *doubtful*: it is neither delivered nor dropped until the leader has decided.
 
 use super::Execution;
 use crate::drops::DropReason;
@@ -31,7 +34,23 @@ impl Execution<'_> {
             self.work += 1;
             has_dropped = true;
         }
-        self.content.lists.count(ready) != 0
+        self.content.lists.first(ready).is_some_and(|head| !self.is_doubtful(head))
+    }
+
+    /// Drops all expired messages from the head of a queue that is about to lose the others, if they become
+    /// dead letters.
+    pub(super) fn dead_letter_expired(&mut self, id: QueueId) {
+        let queue = &self.content.topology.queues[id];
+        if !self.content.has_safeguards() || queue.rules.dead_letters.is_none() {
+            return;
+        }
+        let ready = queue.ready;
+        while self.content.lists.first(ready).is_some_and(|head| self.has_expired(head))
+            && let Some(reference) = self.content.lists.pop(ready)
+        {
+            self.discard(reference, DropReason::Expired);
+            self.work += 1;
+        }
     }
 
     /// Makes the queue's timer agree with its first message.
@@ -43,7 +62,11 @@ impl Execution<'_> {
             return self.content.timers.cancel(purpose);
         };
         let deadline = match self.content.arrivals.deadline(head) {
-            Some(time) if !has_more_to_drop => Deadline::At { time, duration: 0 },
+            Some(time) if !has_more_to_drop => {
+                let is_withheld =
+                    self.is_doubtful(head) && self.content.clients.consumers_by_queue().count(queue) != 0;
+                Deadline::At { time: if is_withheld { 0 } else { time }, duration: 0 }
+            }
             _ => Deadline::After(0),
         };
         if self.content.timers.deadline(purpose) != Some(deadline) {
@@ -97,6 +120,12 @@ impl Execution<'_> {
 
     pub(super) fn has_expired(&self, reference: &Reference) -> bool {
         self.content.arrivals.deadline(reference).is_some_and(|time| time <= self.content.counters.now_ms)
+    }
+
+    /// Is also true for a message that has expired.
+    pub(super) fn is_doubtful(&self, reference: &Reference) -> bool {
+        self.content.has_safeguards()
+            && self.content.arrivals.deadline(reference).is_some_and(|time| time <= self.proposed_ms)
     }
 
     fn dead_letter_or_drop(

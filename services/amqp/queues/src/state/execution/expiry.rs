@@ -17,7 +17,7 @@ const OWED_LETTERS_INTERVAL_MS: u64 = 1_000;
 impl Execution<'_> {
     /// Each of the parts may do the work of an entry, so that none of them starves another.
     pub(super) fn expire(&mut self, now_ms: u64, last_id: u64, leading_since_ms: u64) {
-        self.content.counters.now_ms = now_ms;
+        self.set_time(now_ms);
         self.content.arrivals.set_time(last_id, now_ms);
         self.content.ages.mark(&self.content.messages, last_id, now_ms);
         for has_source in [false, true] {
@@ -42,6 +42,12 @@ impl Execution<'_> {
         {
             self.run_and_dispatch(|this| this.forward(letter, Deadline::After(0)));
         }
+    }
+
+    /// Takes the leader's time.
+    pub(super) fn set_time(&mut self, now_ms: u64) {
+        self.content.counters.now_ms = now_ms;
+        self.proposed_ms = now_ms;
     }
 
     fn start_timers(&mut self, has_source: bool, last_id: u64, now_ms: u64) {
@@ -89,7 +95,14 @@ impl Execution<'_> {
         }
     }
 
-    /// A timer that waits for a client must have run for its whole duration under the present leader.
+    /// Ends the grace of an auto-delete queue whose clients are back.
+    pub(super) fn end_grace(&mut self, queue: QueueId) {
+        if self.content.has_safeguards() && self.content.topology.queues[queue].is_auto_delete {
+            self.content.timers.cancel(Purpose::Unused(queue));
+        }
+    }
+
+    /// A timer that waits for a client must have run for its whole duration while clients could act.
     fn fire_or_extend(&mut self, timer: Timer, leading_since_ms: u64) {
         let duration = timer.deadline.duration();
         let time = leading_since_ms.saturating_add(duration);

@@ -45,9 +45,11 @@ impl Execution<'_> {
         is_mandatory: bool,
         message: Message,
     ) -> Result<(), Exception> {
-        let routed = self.prepare(channel, message, &mut Steps::default())?;
+        let mut steps = Steps::default();
+        let routed = self.prepare(channel, message, &mut steps)?;
+        let is_returned = is_mandatory && self.is_unroutable(&routed, &mut steps)?;
         let is_taken = match self.check_references(routed.reached.count()) {
-            Ok(()) => self.enqueue_or_return(channel, is_mandatory, routed),
+            Ok(()) => self.enqueue_or_return(channel, is_returned, routed),
             Err(_) if self.content.clients.channels[channel].confirmed.is_some() => false,
             Err(full) => return Err(full),
         };
@@ -116,19 +118,23 @@ impl Execution<'_> {
             )
     }
 
-    /// Returns false if a queue has refused the message.
+    /// Returns false if a queue has refused the message. A delayed message that is returned is also kept, as
+    /// by RabbitMQ, since a queue may be bound during its delay.
     pub(super) fn enqueue_or_return(
         &mut self,
         channel: ChannelId,
-        is_mandatory: bool,
+        is_returned: bool,
         routed: Routed,
     ) -> bool {
         if routed.reached.count() != 0 {
+            if is_returned {
+                self.reply(channel, Reply::Return(routed.stored.message.clone()));
+            }
             return self.enqueue(routed);
         }
         let Message { exchange, routing_key, .. } = &routed.stored.message;
         // RabbitMQ does not return a direct reply whose client has gone.
-        if is_mandatory && !(exchange.is_empty() && is_reply_queue(routing_key)) {
+        if is_returned && !(exchange.is_empty() && is_reply_queue(routing_key)) {
             self.reply(channel, Reply::Return(routed.stored.message));
         } else {
             self.content.counters.count_dropped(DropReason::Unroutable, 1);

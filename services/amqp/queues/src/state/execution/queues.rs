@@ -16,6 +16,8 @@ use crate::state::records::{ChannelId, ListId, QueueId};
 use crate::state::timers::Purpose;
 use crate::state::topology::Queue;
 
+pub(super) const GENERATED_PREFIX: &str = "amq.gen-";
+
 impl Execution<'_> {
     /// Replaces an empty name by that of the queue which the channel has declared last.
     pub(super) fn queue_name(&self, channel: ChannelId, name: ShortString) -> Result<ShortString, Exception> {
@@ -59,7 +61,8 @@ impl Execution<'_> {
         let queue = &self.content.topology.queues[id];
         let letters = &self.content.letters;
         let is_at_least_once = queue.rules.dead_letters.as_ref().is_some_and(|route| route.is_at_least_once);
-        letters.postponed_count(queue.ready) != 0 || is_at_least_once && letters.turns.has(id)
+        letters.postponed_count(queue.ready) + self.content.letters_in_remnant(id) != 0
+            || is_at_least_once && letters.turns.has(id)
     }
 
     fn consumer_count(&self, queue: QueueId) -> u32 {
@@ -109,13 +112,13 @@ impl Execution<'_> {
         declare: QueueDeclare,
     ) -> Result<QueueId, Exception> {
         refuse_reserved("queue", &name)?;
-        let name = if name.is_empty() { self.generate_name("amq.gen-") } else { name };
+        let name = if name.is_empty() { self.generate_name(GENERATED_PREFIX) } else { name };
         let subject = self.subject("queue", &name);
         let owner = declare.exclusive.then_some(self.content.clients.channels[channel].connection);
         // An exclusive queue ends with its connection, whatever the client asks for.
         let is_durable = declare.durable && !declare.exclusive;
-        let rules =
-            QueueRules::parse(&declare.arguments, &self.content.topology.defaults_for(&name), subject)?;
+        let defaults = self.content.topology.defaults_for(&name);
+        let rules = QueueRules::parse(&declare.arguments, &defaults, subject, self.content.level)?;
         if let Some(id) = self.content.topology.queue_named(&name) {
             let current = &self.content.topology.queues[id];
             if owner != current.owner {
@@ -125,6 +128,7 @@ impl Execution<'_> {
             check_equal("auto_delete", subject, declare.auto_delete, current.is_auto_delete)?;
             self.work += current.arguments.as_bytes().len() / limits::HEADER_STEP_BYTES;
             rules::check_redeclaration(&declare.arguments, &current.arguments, subject)?;
+            self.end_grace(id);
             return Ok(id);
         }
         limits::QUEUES.check(self.content.topology.queues.count() + 1)?;
@@ -141,11 +145,18 @@ impl Execution<'_> {
     /// Discards the ready messages. Unacknowledged ones can still return to the queue.
     pub(super) fn purge_queue(&mut self, channel: ChannelId, purge: QueuePurge) -> Result<(), Exception> {
         let id = self.find_queue(channel, &self.queue_name(channel, purge.queue)?)?;
+        if let letters @ 1.. = self.content.letters_in_remnant(id) {
+            self.remove_queue(id);
+            let message_count = u32::try_from(letters).unwrap_or(u32::MAX);
+            self.answer_unless(purge.no_wait, channel, QueuePurgeOk { message_count });
+            return Ok(());
+        }
+        self.dead_letter_expired(id);
         let message_count = self.ready_count(id);
         let empty = ListId(self.content.counters.next_id());
         let purged = core::mem::replace(&mut self.content.topology.queues[id].ready, empty);
         self.content.lists.replace(purged, empty);
-        self.content.letters.abandon(purged);
+        self.leave_letters(purged, &self.content.topology.queues[id].name.clone());
         self.content.timers.cancel(Purpose::Head(id));
         self.content.counters.count_dropped(DropReason::Purged, message_count.into());
         self.answer_unless(purge.no_wait, channel, QueuePurgeOk { message_count });
@@ -158,7 +169,8 @@ impl Execution<'_> {
         if self.find_any_queue(&name).is_ok() {
             let id = self.find_queue(channel, &name)?;
             let subject = self.subject("queue", &name);
-            message_count = self.ready_count(id);
+            let letters = u32::try_from(self.content.letters_in_remnant(id)).unwrap_or(u32::MAX);
+            message_count = self.ready_count(id).saturating_add(letters);
             if delete.if_empty && (message_count != 0 || self.keeps_dead_letters(id)) {
                 return Err(precondition_failed(format_args!("{subject} not empty")));
             }
@@ -180,11 +192,14 @@ impl Execution<'_> {
                 self.answer(consumer.channel, BasicCancel { consumer_tag: consumer.tag, no_wait: true });
             }
         }
+        self.dead_letter_expired(id);
         self.content.counters.count_dropped(DropReason::QueueDeleted, self.ready_count(id).into());
         self.content.timers.cancel(Purpose::Head(id));
         self.content.timers.cancel(Purpose::Unused(id));
         let queue = self.content.topology.remove_queue(id);
         self.content.lists.orphan(queue.ready);
-        self.content.letters.abandon(queue.ready);
+        self.leave_letters(queue.ready, &queue.name);
+        // The letters of a remnant.
+        self.content.letters.abandon(ListId(id.0));
     }
 }

@@ -69,8 +69,10 @@ impl Execution<'_> {
         let Some(queue) = self.content.topology.queues.get(reference.queue) else {
             return self.discard(reference, DropReason::QueueDeleted);
         };
-        let returns = reference.returns.saturating_add(1);
-        if queue.rules.delivery_limit.is_some_and(|limit| u64::from(returns) > limit) {
+        // After a dismissal, the count only marks the message as redelivered.
+        let returns =
+            if self.is_dismissing { reference.returns.max(1) } else { reference.returns.saturating_add(1) };
+        if !self.is_dismissing && queue.rules.delivery_limit.is_some_and(|limit| u64::from(returns) > limit) {
             return self.discard(reference, DropReason::DeliveryLimit);
         }
         self.content.lists.insert(

@@ -23,7 +23,7 @@ use crate::state::records::{ChannelId, QueueId};
 /// The operations that have been checked so far.
 #[derive(Default)]
 struct Plan {
-    /// Each with its flag `mandatory`.
+    /// Each with whether it is returned.
     publishes: Vec<(bool, Routed)>,
     steps: Steps,
     references: usize,
@@ -58,8 +58,8 @@ impl Execution<'_> {
         self.work += operations.len();
         let mut plan = Plan::default();
         operations.into_iter().try_for_each(|operation| self.plan(channel, operation, &mut plan))?;
-        for (is_mandatory, routed) in plan.publishes {
-            self.enqueue_or_return(channel, is_mandatory, routed);
+        for (is_returned, routed) in plan.publishes {
+            self.enqueue_or_return(channel, is_returned, routed);
         }
         self.dispatch();
         for (tags, settlement) in plan.settlements {
@@ -80,7 +80,8 @@ impl Execution<'_> {
             Operation::Publish { is_mandatory, message } => {
                 let routed = self.prepare(channel, message, &mut plan.steps)?;
                 self.plan_room(&routed, plan)?;
-                plan.publishes.push((is_mandatory, routed));
+                let is_returned = is_mandatory && self.is_unroutable(&routed, &mut plan.steps)?;
+                plan.publishes.push((is_returned, routed));
             }
             Operation::Settle { tag, .. }
                 if !self.holds(channel, tag) || tag <= plan.settled_up_to || plan.settled.contains(&tag) =>
