@@ -3,7 +3,7 @@
 
     proof/clients/redis/memcached.py [--program QUORATE] [--seed N] [--steps N] [--only CHECK...]
 
-protocol   `memccapable -a`, and random requests beside Debian's memcached
+protocol   `memccapable -a`, and random requests beside the memcached on the PATH; the newer flags need 1.6.45
 failover   pymemcache, Django and PHP's sessions, while each member in turn is killed, and after a resharding
 access     which certificates reach an application's cache, on a member of `quorate init`
 

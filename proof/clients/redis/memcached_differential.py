@@ -1,7 +1,8 @@
 """Sends the same random requests to Memcached and to a cache, and compares the replies.
 
 CAS numbers must correspond one to one. Times to live are compared in thousands of seconds. What
-docs/redis/memcached.md lists as a difference is not drawn.
+docs/redis/memcached.md lists as a difference is not drawn. So a release of Memcached before 1.6.45 is not
+asked for the newer flags, and a later one gets no malformed requests.
 """
 
 import random
@@ -37,6 +38,7 @@ class Peer:
         self.socket = socket.create_connection((host, port), timeout=60)
         self.numbers = ["0", "18446744073709551615"]
         self.indexes: dict[str, int] = {}
+        self.version: tuple[int, ...] = ()
 
     def name(self, found: re.Match[str]) -> str:
         if found[2] not in self.indexes:
@@ -52,16 +54,28 @@ class Peer:
             piece = self.socket.recv(1 << 20)
             require(piece, f"the connection is closed after {request[:200]!r}: {reply[:200]!r}")
             reply += piece.decode("latin-1")
-        reply = CAS.sub(self.name, reply.rpartition("VERSION")[0])
+        reply, _, version = reply.rpartition("VERSION")
+        self.version = tuple(int(number) for number in re.findall(r"\d+", version))
+        reply = CAS.sub(self.name, reply)
         return TTL.sub(lambda found: str(round(int(found[0]), -3)), reply)
 
 
-def draw(source: random.Random, key: str, cas: str) -> str:
+def draw(source: random.Random, key: str, cas: str, is_recent: bool) -> str:
     pick = source.choice
 
-    def flags(choices: str) -> str:
-        chosen = source.sample(f"k q Otag {choices}".split(), source.randrange(6))
-        return " ".join(chosen + ([pick(BAD_FLAGS[:-1])] if source.random() < 0.05 else []))
+    def flags(choices: str, newer: str = "") -> str:
+        chosen = source.sample(f"k q Otag {choices} {newer if is_recent else ''}".split(), source.randrange(6))
+        return " ".join(chosen + ([pick(BAD_FLAGS[:-1])] if source.random() < 0.05 and not is_recent else []))
+
+    # `ms` with `I` compares CAS numbers, so a chosen one is greater than all that either server generates.
+    new_cas = f"E{source.randrange(1 << 62, 1 << 63)}"
+    arithmetic = flags(f"c t v J8 C{cas} D{pick(DELTAS)} M{pick('I+D-')} T{pick(TIMES)} N{pick(TIMES)}", new_cas)
+    if not is_recent and "N" in arithmetic:
+        # Older releases ignore this flag when they create the item.
+        arithmetic = arithmetic.replace("q", "")
+    storage_flags = flags(f"c I F5 C{cas} T{pick(TIMES)} M{pick('SERAP')}", f"s N{pick(TIMES)} {new_cas}")
+    tombstone = f"md {key} x {pick(['I', new_cas])} " + flags(f"C{cas} T{pick(TIMES)} F7")
+    malformed = [*MALFORMED, f"{pick(['mg', 'md', 'ma'])} a {BAD_FLAGS[-1]}"]
 
     is_huge = source.random() < 0.005
     value = "x" * (1 << 20) if is_huge else pick(VALUES)
@@ -73,7 +87,7 @@ def draw(source: random.Random, key: str, cas: str) -> str:
         f"set {stored}{noreply}",
         f"{pick(['add', 'replace', 'append', 'prepend'])} {stored}{noreply}",
         f"cas {stored} {cas}{noreply}",
-        f"ms {key} {len(value)} " + ("" if is_huge else flags(f"c I F5 C{cas} T{pick(TIMES)} M{pick('SERAP')}")),
+        f"ms {key} {len(value)} " + ("" if is_huge else storage_flags),
     ]
     return pick([
         *(f"{line}\r\n{value}" for line in storage),
@@ -81,10 +95,10 @@ def draw(source: random.Random, key: str, cas: str) -> str:
         f"{pick(['gat', 'gats'])} {pick(TIMES)} {keys}",
         f"{pick(['incr', 'decr'])} {key} {pick(DELTAS)}{noreply}",
         pick([f"touch {key} {pick(TIMES + PAST)}", f"delete {key}{pick(['', ' 0'])}"]) + noreply,
-        f"mg {key} " + flags(f"c f s t v R20000 {times}"),
-        f"md {key} " + flags(f"I C{cas} T{pick(TIMES)}"),
-        f"ma {key} " + flags(f"c t v J8 C{cas} D{pick(DELTAS)} M{pick('I+D-')} {times}"),
-        pick([*MALFORMED, f"flush_all{noreply}", f"{pick(['mg', 'md', 'ma'])} a {BAD_FLAGS[-1]}"]),
+        f"mg {key} " + flags(f"c f s t v R20000 {times}", f"C{cas} {new_cas}"),
+        f"md {key} " + flags(f"I C{cas} T{pick(TIMES)}", new_cas),
+        f"ma {key} {arithmetic}",
+        pick([*([tombstone] * 50 if is_recent else malformed), f"flush_all{noreply}"]),
     ])
 
 
@@ -101,8 +115,10 @@ def compare(oracle: Peer, cache: Peer, seed: int, steps: int) -> None:
         return found
 
     ask("flush_all")
+    is_recent = oracle.version >= (1, 6, 45)
     earlier = {key: ["<0>", "<1>"] for key in KEYS}
     for _ in range(steps):
         key = source.choice(KEYS)
         earlier[key] += re.findall(r"<\d+>", ask(f"gets {key}"))
-        ask(draw(source, key, source.choice(earlier[key][:2] + earlier[key][-3:] + earlier[key][-1:] * 3)))
+        cas = source.choice(earlier[key][:2] + earlier[key][-3:] + earlier[key][-1:] * 3)
+        ask(draw(source, key, cas, is_recent))

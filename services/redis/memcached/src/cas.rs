@@ -1,4 +1,4 @@
-//! CAS numbers, which only grow.
+//! The CAS numbers that a cache chooses, which only grow.
 //!
 //! A leader reserves them in blocks. The end of the last block is in the hidden database, which is replicated
 //! under every durability, and a shard that receives slots raises its own to that of their source. A block

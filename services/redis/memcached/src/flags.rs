@@ -18,6 +18,8 @@ pub struct Flags<'a> {
     pub recache: Option<i64>,
     pub client_flags: u32,
     pub cas: Option<u64>,
+    /// The CAS number that a write gives the item, instead of the next one.
+    pub new_cas: Option<u64>,
     pub mode: Option<u8>,
     pub initial: u64,
     pub delta: Option<u64>,
@@ -42,12 +44,13 @@ impl<'a> Flags<'a> {
             b'N' => self.vivify = Some(number(token).ok_or(BAD_TOKEN)?),
             b'R' => self.recache = Some(number(token).ok_or(BAD_TOKEN)?),
             b'C' => self.cas = Some(number(token).ok_or(BAD_TOKEN)?),
+            b'E' => self.new_cas = Some(number(token).ok_or(BAD_TOKEN)?),
             b'F' => self.client_flags = number(token).ok_or(BAD_FORMAT)?,
             b'J' => self.initial = number(token).ok_or("CLIENT_ERROR invalid numeric initial value")?,
             b'D' => self.delta = Some(number(token).ok_or("CLIENT_ERROR invalid numeric delta value")?),
             b'M' if token.len() == 1 => self.mode = Some(token[0]),
             b'M' => return Err("CLIENT_ERROR incorrect length for M token"),
-            _ if b"bcfhklqstuvILOP".contains(&letter) => {}
+            _ if b"bcfhklqstuvxILOP".contains(&letter) => {}
             _ => return Err("CLIENT_ERROR invalid flag"),
         }
         Ok(())

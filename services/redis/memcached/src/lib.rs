@@ -1,4 +1,4 @@
-//! Memcached's text and meta protocols, as of its release 1.6.18, on the database of a cache.
+//! Memcached's text and meta protocols, as of its release 1.6.45, on the database of a cache.
 //!
 //! On the client's member, an [`Adapter`] wraps each request into the internal command `MEMCACHED` of Redis's
 //! protocol, so that it shares routing, failover and flow control with all other requests. The leader

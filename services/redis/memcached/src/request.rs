@@ -11,7 +11,7 @@ use crate::stats::Report;
 use crate::words::{BAD_FORMAT, Parsed, UNKNOWN, Words, number};
 
 const MAX_KEY_BYTES: usize = 250;
-const MAX_META_WORDS: usize = 19;
+const MAX_META_WORDS: usize = 20;
 const MAX_OPAQUE_BYTES: usize = 32;
 const MAX_ANNOUNCED_BYTES: usize = i32::MAX as usize - 2;
 
@@ -213,7 +213,7 @@ fn about_server<'a>(name: &[u8], args: &[&[u8]]) -> Parsed<Command<'a>> {
     Ok(match (name, args) {
         (b"mn", _) => Command::Constant("MN"),
         (b"quit", _) => Command::Quit,
-        (b"version", _) => Command::Constant("VERSION 1.6.18"),
+        (b"version", _) => Command::Constant("VERSION 1.6.45"),
         (b"stats", []) => Command::Stats(Report::General),
         (b"stats", [b"settings", ..]) => Command::Stats(Report::Settings),
         (b"stats", [b"reset", ..]) => Command::Stats(Report::Reset),

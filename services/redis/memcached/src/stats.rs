@@ -105,6 +105,6 @@ impl Process {
             ("bytes_read", self.received_bytes),
             ("bytes_written", self.sent_bytes),
         ];
-        figures.map(|(name, figure)| format!("STAT {name} {figure}\r\n")).concat() + "STAT version 1.6.18\r\n"
+        figures.map(|(name, figure)| format!("STAT {name} {figure}\r\n")).concat() + "STAT version 1.6.45\r\n"
     }
 }

@@ -114,9 +114,13 @@ impl Execution<'_> {
         (self.db.now_ms() / 1000) as u32
     }
 
+    fn new_cas(&mut self) -> u64 {
+        self.operation.flags.new_cas.unwrap_or_else(|| self.store.cas.take(self.db))
+    }
+
     fn new_item(&mut self) -> Item {
         Item {
-            cas: self.store.cas.take(self.db),
+            cas: self.new_cas(),
             generation: self.store.flush.generation(self.db),
             accessed_seconds: self.now_seconds(),
             ..Item::default()

@@ -43,3 +43,15 @@ fn items_and_flushes_of_all_shards_survive_a_restore() {
     json(&cluster, 0, &format!("restore {folder} --only cache/jobs"));
     assert_eq!(ask(port, &gets), items);
 }
+
+#[test]
+fn a_reader_hands_back_the_right_to_refill_an_item() {
+    let cluster = start(setup(1).at_highest_level(), "");
+    let port = cluster.cache_port(0) - 1;
+    json(&cluster, 0, &format!("cache set jobs --memcached-port {port}"));
+    let replies = ask(port, "ms k 1|x|md k I|mg k c|".replace('|', "\r\n").as_str());
+    let cas = replies.trim_matches(|it: char| !it.is_ascii_digit());
+    let requests = format!("md k C{cas} E{cas} I|mg k c|md k I T30 x|mg k s|");
+    let replies = ask(port, &requests.replace('|', "\r\n")).replace("\r\n", "|");
+    assert_eq!(replies, format!("HD|HD c{cas} X W|HD|HD s0 X W|"));
+}

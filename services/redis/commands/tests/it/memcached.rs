@@ -217,3 +217,31 @@ fn items_keep_their_encoding() {
     let lines = [(0, "memcached:k"), (SYSTEM, "memcached-cas"), (SYSTEM, "memcached-flush")].map(line);
     assert_eq!(lines.concat(), include_str!("../encodings/memcached-level-7.txt"));
 }
+
+/// The replies are those of Memcached 1.6.45.
+#[test]
+fn meta_commands_have_the_flags_of_recent_releases() {
+    let mut port = Port::new(Driver::new());
+    for (requests, replies) in [
+        // A reader that has won the right to refill an item hands it back.
+        ("ms k 3 E7 c s|old|md k I E8|mg k c v|", "HD c7 s3|HD|VA 3 c8 X W|old|"),
+        ("md k C8 E8 I|mg k c|mg k|", "HD|HD c8 X W|HD Z X|"),
+        ("mg k C8 v|mg k C9 v|", "HD Z X|VA 3 Z X|old|"),
+        ("md k I T30 x F5 E9|mg k v t f c|", "HD|VA 0 t30 f5 c9 X W||"),
+        ("md k x|mg k v t f|md absent x|", "HD|VA 0 t-1 f0||NF|"),
+        ("ms a 1 MA|x|ms a 2 MA N9 T5 F3 s|bc|ms a 1 MP N5 s|a|", "NS|HD s2|HD s3|"),
+        ("mg a v t f|ms a 1 ME s|x|", "VA 3 t9 f3|abc|NS s1|"),
+        ("mg v N9 E4 c|mg v E5 c|", "HD c4 W|HD c4 Z|"),
+        ("ma n N0 J6 E2 q|mg n c v|ma n E3 c v|", "VA 1 c2|6|VA 1 c3|7|"),
+        ("ms z 1 E0 c|x|ms z 1 C0|y|", "HD c0|EX|"),
+    ] {
+        assert_eq!(port.ask(requests), replies, "{requests}");
+    }
+    port.driver.assert_replicated();
+}
+
+#[test]
+fn a_client_that_has_read_the_old_data_cannot_overwrite_a_tombstone() {
+    let mut port = Port::new(Driver::new());
+    assert_eq!(port.ask("ms k 1 E7|x|md k x|ms k 1 C7|y|mg k C7 v|"), "HD|HD|EX|VA 0||");
+}

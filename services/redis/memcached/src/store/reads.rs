@@ -44,14 +44,16 @@ impl Execution<'_> {
             None if flags.vivify.is_some() && self.has_room => self.new_item(),
             None => return self.write_status(MISS, None),
         };
-        self.write_hit(item.data_bytes);
+        // A client that names the item's CAS number has its data already.
+        let has_data = flags.has(b'v') && flags.cas != Some(item.cas);
+        self.write_hit(item.data_bytes, has_data);
         let expires_soon = self.apply_flags(if old.is_some() { "cfhlstTR" } else { "cfhlstTN" }, &mut item);
         let wins = !item.has(CLAIMED) && (old.is_none() || expires_soon || item.has(STALE));
         for (holds, flag) in [(item.has(CLAIMED), " Z"), (item.has(STALE), " X"), (wins, " W")] {
             self.write(if holds { flag } else { "" });
         }
         self.write("\r\n");
-        if flags.has(b'v') {
+        if has_data {
             // After a miss, the table may still have the data of a flushed item.
             if old.is_some() { self.write_data() } else { self.write("\r\n") }
         }

@@ -42,24 +42,20 @@ impl Execution<'_> {
         self.write("\r\n");
     }
 
-    /// Writes a whole reply without an item. The flag `q` suppresses the ordinary outcomes.
-    pub(super) fn write_status(&mut self, (classic, meta): Status, cas: Option<u64>) {
+    /// Writes a whole reply without data. The flag `q` suppresses the ordinary outcomes. `stored` is the item
+    /// whose CAS number and size a storage command reports.
+    pub(super) fn write_status(&mut self, (classic, meta): Status, stored: Option<Item>) {
         if !self.operation.is_meta {
             self.write_line(classic);
         } else if !self.operation.flags.has(b'q') || !matches!(meta, "HD" | "EN") {
             self.write(meta);
-            let mut item = Item { cas: cas.unwrap_or(0), ..Item::default() };
-            self.apply_flags(if cas.is_some() { "c" } else { "" }, &mut item);
+            self.apply_flags(if stored.is_some() { "cs" } else { "" }, &mut stored.unwrap_or_default());
             self.write("\r\n");
         }
     }
 
-    pub(super) fn write_hit(&mut self, data_bytes: usize) {
-        if self.operation.flags.has(b'v') {
-            self.write(&format!("VA {data_bytes}"))
-        } else {
-            self.write("HD")
-        }
+    pub(super) fn write_hit(&mut self, data_bytes: usize, has_data: bool) {
+        if has_data { self.write(&format!("VA {data_bytes}")) } else { self.write("HD") }
     }
 
     /// Applies `k`, `O` and the flags among `letters` in the request's order, so `t` shows the effect of an

@@ -23,43 +23,55 @@ impl Execution<'_> {
                 None => "SERVER_ERROR object too large for cache",
             });
         };
-        let outcome = match (mode, old, self.operation.flags.cas) {
+        let flags = &self.operation.flags;
+        let outcome = match (mode, old, flags.cas) {
             (Mode::Set | Mode::Replace, _, Some(cas)) => self.compare_and_swap(old, cas, data),
-            (Mode::Set, ..) | (Mode::Add, None, _) | (Mode::Replace, Some(_), _) => Ok(self.overwrite(data)),
+            (Mode::Set, ..) | (Mode::Add, None, _) | (Mode::Replace, Some(_), _) => {
+                Ok(self.overwrite(data, flags.exptime))
+            }
+            (Mode::Append | Mode::Prepend, None, _) if flags.vivify.is_some() => {
+                Ok(self.overwrite(data, flags.vivify))
+            }
             (Mode::Append | Mode::Prepend, Some(old), _) => self.concatenate(old, mode, data),
             _ => Err(NOT_STORED),
         };
         self.store.counters.sets += 1;
         self.store.counters.stored += u64::from(outcome.is_ok());
-        self.write_status(outcome.err().unwrap_or(STORED), Some(outcome.unwrap_or(0)));
+        let refused = Item { data_bytes: data.len(), ..Item::default() };
+        self.write_status(outcome.err().unwrap_or(STORED), Some(outcome.unwrap_or(refused)));
     }
 
-    /// Returns the new CAS number, as do the next two functions.
-    fn overwrite(&mut self, data: &[u8]) -> u64 {
-        let item = Item { client_flags: self.operation.flags.client_flags, ..self.new_item() };
-        self.put(self.touched(item), data);
-        item.cas
+    /// Returns the new item, as do the next two functions.
+    fn overwrite(&mut self, data: &[u8], exptime: Option<i64>) -> Item {
+        let item = Item {
+            client_flags: self.operation.flags.client_flags,
+            expires_ms: self.deadline_ms(exptime),
+            data_bytes: data.len(),
+            ..self.new_item()
+        };
+        self.put(item, data);
+        item
     }
 
-    fn compare_and_swap(&mut self, old: Option<Item>, cas: u64, data: &[u8]) -> Result<u64, Status> {
+    fn compare_and_swap(&mut self, old: Option<Item>, cas: u64, data: &[u8]) -> Result<Item, Status> {
         let flags = &self.operation.flags;
-        if old.is_some_and(|old| if flags.has(b'I') { cas == 0 || cas > old.cas } else { cas != old.cas }) {
+        if old.is_some_and(|old| cas == 0 || if flags.has(b'I') { cas > old.cas } else { cas != old.cas }) {
             self.store.counters.cas_conflicts += 1;
             return Err(EXISTS);
         }
         self.store.counters.cas.count(old.is_some());
         let old = old.ok_or(NOT_FOUND)?;
         if old.cas == cas {
-            return Ok(self.overwrite(data));
+            return Ok(self.overwrite(data, flags.exptime));
         }
         let marks = STALE | (old.marks & CLAIMED);
         let item =
             Item { marks, client_flags: flags.client_flags, expires_ms: old.expires_ms, ..self.new_item() };
         self.put(item, data);
-        Ok(item.cas)
+        Ok(Item { data_bytes: data.len(), ..item })
     }
 
-    fn concatenate(&mut self, old: Item, mode: Mode, data: &[u8]) -> Result<u64, Status> {
+    fn concatenate(&mut self, old: Item, mode: Mode, data: &[u8]) -> Result<Item, Status> {
         if self.has_conflict(old) {
             return Err(EXISTS);
         }
@@ -75,7 +87,7 @@ impl Execution<'_> {
             let joined = [data, &data_of(self.db, self.key)[..]].concat();
             self.put(item, &joined);
         }
-        Ok(item.cas)
+        Ok(Item { data_bytes: old.data_bytes + data.len(), ..item })
     }
 
     /// For appending and for arithmetic, the CAS number 0 matches every item.
@@ -92,8 +104,16 @@ impl Execution<'_> {
         let status = match item {
             None => NOT_FOUND,
             Some(item) if flags.cas.is_some_and(|cas| cas != item.cas) => EXISTS,
+            // Memcached keeps the CAS number unless `I` or `E` is given. A client that had read the old data
+            // could then overwrite the tombstone.
+            Some(_) if flags.has(b'x') => {
+                let marks = if flags.has(b'I') { STALE } else { 0 };
+                let tombstone = Item { marks, client_flags: flags.client_flags, ..self.new_item() };
+                self.put(self.touched(tombstone), &[]);
+                DELETED
+            }
             Some(item) if flags.has(b'I') => {
-                let cas = self.store.cas.take(self.db);
+                let cas = self.new_cas();
                 self.update(item, Item { cas, marks: STALE | (item.marks & !CLAIMED), ..self.touched(item) });
                 DELETED
             }
@@ -129,18 +149,18 @@ impl Execution<'_> {
         };
         let digits = value.to_string();
         let mut item = match old {
-            Some(old) if digits.len() <= old.data_bytes => Item { cas: self.store.cas.take(self.db), ..old },
+            Some(old) if digits.len() <= old.data_bytes => Item { cas: self.new_cas(), ..old },
             _ => self.successor(old.unwrap_or_default()),
         };
         if self.operation.is_meta {
-            self.write_hit(digits.len());
+            self.write_hit(digits.len(), flags.has(b'v'));
             self.apply_flags(if old.is_some() { "ctT" } else { "ctTN" }, &mut item);
             self.write("\r\n");
         }
         if !self.operation.is_meta || flags.has(b'v') {
             self.write_line(&digits);
         }
-        if flags.has(b'q') && old.is_some() {
+        if flags.has(b'q') {
             self.output.clear();
         }
         // As in Memcached, a number that has become shorter is padded.
