@@ -154,5 +154,14 @@ pub const FIELD_EXPIRY: u32 = 7;
 /// The links of caches carry acknowledgements and reports of congestion.
 pub const CACHE_FLOW_CONTROL: u32 = 7;
 
+/// The links of caches say which map of slots each program has read.
+pub const CACHE_MAP_READERS: u32 = 8;
+
+/// The shards of a cache check the parts of a split write before any is executed.
+pub const CACHE_SPLIT_CHECKS: u32 = 8;
+
+/// A cache takes back what it has popped for a client that it has closed.
+pub const CACHE_POP_RETURNS: u32 = 8;
+
 /// Virtual hosts exist, and members relay AMQP connections to each other.
 pub const VIRTUAL_HOSTS: u32 = 7;

@@ -8,6 +8,7 @@
 //! | steps down, and says so | goes to the next leader | moves to the next leader, or closes if it is late |
 //! | is lost | the same if it only reads; otherwise the connection is closed | closes the connection |
 
+mod abandoning;
 mod routed;
 
 use alloc::collections::VecDeque;
@@ -16,8 +17,8 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes, BytesMut};
 use quorate_commands::{
-    Answer, ClientId, LocalCall, Reason, Response, SessionUpdate, has_only_reads, is_repeatable, may_block,
-    may_remove,
+    Answer, ClientId, LocalCall, Pops, Reason, Response, SessionUpdate, has_only_reads, is_repeatable,
+    may_block, may_remove,
 };
 use quorate_resp::{Framer, Reply};
 
@@ -65,6 +66,9 @@ pub struct Connection {
     written_bytes: usize,
     /// The requests or the output may belong to a command that removes what it returns.
     has_removals: bool,
+    pops: Pops,
+    /// The client gets no further output.
+    is_abandoned: bool,
     /// An upper bound on how many of `output_bytes` are pushed messages, as opposed to replies.
     pushed_bytes: usize,
     session: Vec<u8>,
@@ -111,7 +115,7 @@ impl Connection {
     pub fn wants_input(&self) -> bool {
         let buffered = self.framer.buffered();
         match self.is_authenticated() {
-            _ if self.is_closed => false,
+            _ if self.is_closed || self.is_abandoned => false,
             true if buffered < PAUSE_INPUT_BYTES || self.requests.is_empty() || self.is_paused() => true,
             // Keep reading, because only the end of its input shows that a blocked client has left.
             true => may_block(&self.requests),
@@ -126,6 +130,7 @@ impl Connection {
 
     /// Removes the first `count` bytes of the output, which the host has written to the socket.
     pub fn on_written(&mut self, mut count: usize) {
+        self.pops.on_written(count);
         self.output_bytes -= count;
         self.pushed_bytes = self.pushed_bytes.min(self.output_bytes);
         while let Some(first) = self.output.pop_front_if(|first| first.len() <= count) {
@@ -141,7 +146,11 @@ impl Connection {
 
     /// Returns the size of the buffers, which the host must bound.
     pub fn memory(&self) -> usize {
-        self.framer.buffered() + self.requests.len() + self.output_memory() + self.session.len()
+        self.framer.buffered()
+            + self.requests.len()
+            + self.output_memory()
+            + self.session.len()
+            + self.pops.memory()
     }
 
     pub fn output_memory(&self) -> usize {
@@ -188,7 +197,7 @@ impl Connection {
     /// connection closes, but first delivers what the request has popped already. The host must carry out the
     /// returned step before it polls again.
     pub fn cancel_blocking(&mut self) -> Option<Step> {
-        if self.is_cancelled || !may_block(&self.requests) {
+        if self.is_cancelled || !self.is_abandoned && !may_block(&self.requests) {
             return None;
         }
         self.is_cancelled = true;
@@ -213,10 +222,8 @@ impl Connection {
         };
         match response {
             Response::Answer(answer) => self.on_answer(answer),
-            Response::Push(_) if self.pushed_bytes > MAX_PUSHED_BYTES => {
-                self.on_written(self.output_bytes);
-                self.close();
-            }
+            Response::Push(_) if self.is_abandoned => {}
+            Response::Push(_) if self.pushed_bytes > MAX_PUSHED_BYTES => self.abandon(),
             Response::Push(bytes) => {
                 self.pushed_bytes += bytes.len();
                 self.write(bytes);
@@ -277,6 +284,12 @@ impl Connection {
     /// Returns the next step. `leader` is the member that leads the cache, if it is known and can be reached.
     pub fn poll(&mut self, leader: Option<u64>, now_ms: u64) -> Step {
         self.quiet_since_ms.get_or_insert(now_ms);
+        if self.is_abandoned
+            && !self.is_closed
+            && let Some(step) = self.cancel_blocking()
+        {
+            return step;
+        }
         self.is_closed |= self.is_cancelled && !self.is_calling;
         self.take_requests();
         let attachment = self.attachment;
@@ -390,6 +403,8 @@ impl Connection {
         if self.output_bytes + answer.replies.len() >= LARGE_BYTES && !answer.is_large_read {
             self.note_removals(answer.consumed as usize, answer.replies.len());
         }
+        let answered = self.requests.get(..answer.consumed as usize).unwrap_or(&self.requests);
+        self.pops.note_answer(&self.session, answered, &answer.replies, self.output_bytes);
         match answer.consumed as usize {
             consumed if consumed < self.requests.len() => self.requests.advance(consumed),
             _ => self.requests = Bytes::new(),
@@ -412,7 +427,7 @@ impl Connection {
     }
 
     fn write(&mut self, bytes: Bytes) {
-        if !bytes.is_empty() {
+        if !bytes.is_empty() && !self.is_abandoned {
             self.output_bytes += bytes.len();
             self.output.push_back(bytes);
         }

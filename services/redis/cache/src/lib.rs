@@ -19,7 +19,8 @@
 //!
 //! Invariants:
 //! 1. A call runs only if it arrived before the leader's lease ended. No later epoch had begun by then.
-//!    Only a client that accepts older data [reads from a follower](Cache::read_locally).
+//!    If the lease ends while it runs, its responses wait for a commit. Only a client that accepts older data
+//!    [reads from a follower](Cache::read_locally).
 //! 2. Under the durability `sync`, a response is sent only when all that it depends on is committed.
 //! 3. The mutations of a call are in one batch, which counts whole or not at all.
 //! 4. A call that may write is sent again only if it has certainly had no effect.

@@ -115,7 +115,7 @@ impl Topology {
     }
 
     /// Returns the longest ranges that have one master each.
-    fn listed_ranges(&self) -> Vec<(RangeInclusive<u16>, u64)> {
+    pub(crate) fn listed_ranges(&self) -> Vec<(RangeInclusive<u16>, u64)> {
         let mut listed: Vec<(RangeInclusive<u16>, u64)> = Vec::new();
         for (range, shard) in &self.layout.ranges {
             let master = self.owner(*shard).unwrap_or(self.layout.member);

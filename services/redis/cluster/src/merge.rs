@@ -18,6 +18,9 @@ pub enum Merge {
     Sum,
     Minimum,
     Maximum,
+    /// The parts of a split write, which answer `OK` or a count. An error says whether any may have been
+    /// executed.
+    Writes,
     /// Arrays are joined.
     Concatenation,
     /// So many of the newest entries of slow logs.
@@ -44,6 +47,15 @@ impl Merge {
         if matches!(self, Merge::Success | Merge::Info { .. }) && !replies.iter().all(|it| is_error(it)) {
             replies.retain(|reply| !is_error(reply));
         }
+        if *self == Merge::Writes
+            && let Some(failure) = replies.iter().find(|it| is_error(it))
+            && replies.iter().any(|it| !is_error(it) || it.starts_with(b"-UNCERTAIN"))
+        {
+            let cause = String::from_utf8_lossy(failure[1..].trim_ascii_end());
+            return error(
+                ["UNCERTAIN The command may have been executed for only some keys:", &cause].join(" "),
+            );
+        }
         if let Some(error) =
             replies.iter().filter(|it| is_error(it)).min_by_key(|it| it.starts_with(b"-NOTBUSY"))
         {
@@ -67,7 +79,7 @@ impl Merge {
         let all_elements = || replies.iter().flat_map(|reply| elements(reply));
         match self {
             Merge::First | Merge::Success | Merge::Choice => out.raw(&replies[0]),
-            Merge::Sum => combine(replies, i64::saturating_add, out),
+            Merge::Sum | Merge::Writes => combine(replies, i64::saturating_add, out),
             Merge::Minimum => combine(replies, i64::min, out),
             Merge::Maximum => combine(replies, i64::max, out),
             Merge::Concatenation => {

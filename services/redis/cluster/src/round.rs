@@ -47,6 +47,8 @@ pub enum Finish {
     /// The reply of the only part is passed on.
     Forward,
     Merge(Merge),
+    /// The parts check those of this split write, which is then planned again.
+    Checked(Bytes),
     /// The client has not asked for the job. It is closed if a required one fails.
     Internal {
         is_required: bool,

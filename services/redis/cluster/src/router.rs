@@ -1,8 +1,10 @@
 //! The state of one client of a sharded cache, and what its host sees of it.
 
+mod abandoning;
 mod calls;
 mod finish;
 mod logins;
+mod maps;
 mod plan;
 mod sessions;
 mod several;
@@ -15,14 +17,16 @@ use core::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use quorate_cache::{Connection, Request, Step};
-use quorate_commands::{Answer, ClientId, Identity, LocalCall, Origin, has_only_reads, new_session};
+use quorate_commands::{Answer, ClientId, Identity, LocalCall, Origin, Pops, has_only_reads, new_session};
 use quorate_resp::Framer;
 
 use crate::frames::error;
 use crate::lane::Lane;
 use crate::output::Output;
+use crate::readers::MapId;
 use crate::round::{Finish, Round, Shape};
 use crate::topology::{ShardId, Topology};
+use maps::MapEvent;
 
 /// Reading, planning and calling each pause while this much waits for the next stage.
 const PAUSE_BYTES: usize = 1 << 20;
@@ -31,6 +35,7 @@ const PAUSE_BYTES: usize = 1 << 20;
 const MAX_STRANGER_BYTES: usize = 16 << 10;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
+const RESERVED: &str = "NOPERM only the proxy of a sharded cache may send this";
 const TRY_AGAIN: &str = "TRYAGAIN The slot is being moved to another shard";
 
 /// What a router asks of its member.
@@ -49,6 +54,14 @@ pub trait Host {
     /// Begins to copy the first shard's users, settings and code to the others. The outcome goes to
     /// [`Router::on_shared`].
     fn share(&mut self);
+
+    /// Returns the map that a program has read last, at any member. See [`Readers`](crate::Readers).
+    fn map(&mut self, _program: u64) -> Option<MapId> {
+        None
+    }
+
+    /// Records a program's map, and tells the other members.
+    fn set_map(&mut self, _program: u64, _map: MapId) {}
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,11 +99,19 @@ struct Muting {
     is_current: bool,
 }
 
-/// A request with guards that is to be planned again.
+/// A request that is to be planned again.
 struct Retry {
     request: Option<Bytes>,
     at_ms: u64,
     since_ms: u64,
+    /// The request is a split write, and all its parts have passed their checks.
+    is_checked: bool,
+}
+
+impl Retry {
+    fn new(request: Option<Bytes>, at_ms: u64, since_ms: u64) -> Retry {
+        Retry { request, at_ms, since_ms, is_checked: false }
+    }
 }
 
 pub struct Router {
@@ -123,6 +144,10 @@ pub struct Router {
     caching: Option<Bytes>,
     /// The shard of the last `SCAN`, and when that was planned.
     scanned: Option<(ShardId, u64)>,
+    /// The map that the client has read on this connection.
+    read_map: Option<MapId>,
+    map_event: Option<MapEvent>,
+    pops: Pops,
     muting: Muting,
     retry: Option<Retry>,
     /// A reply that waits for [`Router::on_shared`].
@@ -138,6 +163,8 @@ pub struct Router {
     has_input_ended: bool,
     /// No further call is started.
     is_closing: bool,
+    /// The client gets no further output.
+    is_abandoned: bool,
 }
 
 impl Router {
@@ -163,6 +190,9 @@ impl Router {
             watch: None,
             caching: None,
             scanned: None,
+            read_map: None,
+            map_event: None,
+            pops: Pops::default(),
             muting: Muting::default(),
             retry: None,
             unshared: None,
@@ -174,6 +204,7 @@ impl Router {
             active_ms: 0,
             has_input_ended: false,
             is_closing: false,
+            is_abandoned: false,
         }
     }
 
@@ -208,6 +239,7 @@ impl Router {
 
     pub fn on_written(&mut self, count: usize) {
         self.output.on_written(count);
+        self.pops.on_written(count);
         let unwritten = self.output.bytes + self.round.held_bytes;
         self.pushed_bytes = self.pushed_bytes.min(unwritten);
         self.removed_from.take_if(|_| unwritten == 0);
@@ -217,7 +249,7 @@ impl Router {
     pub fn memory(&self) -> usize {
         let queued = self.transaction.as_ref().map_or(0, |it| it.requests.len());
         let input = self.framer.buffered() + self.requests.len() + queued;
-        input + self.round.memory() + self.output_memory() + self.session_bytes
+        input + self.round.memory() + self.output_memory() + self.session_bytes + self.pops.memory()
     }
 
     /// Includes the replies that wait for their turn.
@@ -265,7 +297,8 @@ impl Router {
         let Some(job) = self.round.jobs.get(self.round.head) else { return false };
         let planned = self.round.parts[job.parts.start..].iter().map(|part| &part.request[..]);
         let retried = self.retry.as_ref().and_then(|retry| retry.request.as_deref());
-        planned.chain(retried).chain([&self.requests[..], self.framer.peek()]).all(has_only_reads)
+        !self.round.jobs.iter().any(|job| matches!(job.finish, Finish::Checked(_)))
+            && planned.chain(retried).chain([&self.requests[..], self.framer.peek()]).all(has_only_reads)
     }
 
     pub fn set_topology(&mut self, topology: Arc<Topology>) {
@@ -294,7 +327,8 @@ impl Router {
         if core::mem::take(&mut self.is_share_due) {
             host.share();
         }
-        self.plan();
+        self.plan(host);
+        self.report_map(host);
         self.is_closing |= self.has_input_ended && (self.round.can_block || self.is_idle());
         let mut is_busy = false;
         let mut until_ms = self.retry.as_ref().map(|it| it.at_ms).filter(|at_ms| *at_ms > now_ms);
@@ -309,7 +343,10 @@ impl Router {
             }
         }
         is_busy |= self.deliver();
-        if self.is_closing && self.round.head >= self.round.cut.unwrap_or(self.round.jobs.len()) {
+        if self.is_closing
+            && self.round.head >= self.round.cut.unwrap_or(self.round.jobs.len())
+            && !self.lanes.iter().any(|lane| lane.connection.awaits_pop())
+        {
             self.detach(host);
             return Status::Closed;
         }

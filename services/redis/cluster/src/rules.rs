@@ -28,6 +28,10 @@ pub enum Rule {
     Blocking(u16),
     /// The keys have different slots.
     CrossSlot,
+    /// The same, in a write that a proxy splits.
+    SplitWrite,
+    /// Only the router itself may send the request.
+    Reserved,
     Publish,
     /// The first shard answers.
     First,
@@ -58,6 +62,8 @@ impl Rule {
             }
         });
         match (first, command.name) {
+            (_, "shard|check" | "shard|mset") => Rule::Reserved,
+            (_, "mset" | "del" | "unlink") if is_mixed => Rule::SplitWrite,
             _ if is_mixed => Rule::CrossSlot,
             (slot, "ssubscribe" | "sunsubscribe") => Rule::ShardSubscription(slot),
             (Some(slot), "watch") => Rule::Watch(slot),

@@ -10,6 +10,8 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::RangeInclusive;
 
+use crate::readers::{MapId, PATCHED};
+
 /// How long a request waits for a shard. Once a shard has had no leader for so long, requests fail at once.
 pub(crate) const TIMEOUT_MS: u64 = 7_000;
 
@@ -47,6 +49,8 @@ pub struct Layout {
     /// False for a plain cache, which is routed as one shard.
     pub is_sharded: bool,
     pub is_proxy: bool,
+    /// All shards know `SHARD CHECK` and `SHARD MSET`.
+    pub can_check_parts: bool,
     /// The memory of the whole cache.
     pub memory_bytes: u64,
     /// The first shard, and all others that have slots or take part in a migration.
@@ -63,6 +67,7 @@ pub struct Layout {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Topology {
     pub layout: Layout,
+    pub(crate) map: MapId,
     /// The node at which each shard is listed.
     owners: BTreeMap<ShardId, u64>,
     /// The master of each node that is listed as a replica.
@@ -102,7 +107,13 @@ impl Topology {
         }
         let redirects = layout.ranges.iter().map(|(_, shard)| leaders.get(shard).copied()).collect();
         let masters = choose_masters(&layout, &owners);
-        Topology { layout, owners, masters, redirects, leaderless_since_ms, led_until_ms }
+        let mut topology =
+            Topology { layout, map: 0, owners, masters, redirects, leaderless_since_ms, led_until_ms };
+        let listed =
+            topology.listed_ranges().into_iter().flat_map(|(range, at)| [u64::from(*range.end()), at]);
+        let mix = |hash: u64, word: u64| (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
+        topology.map = listed.fold(u64::MAX, mix).max(PATCHED + 1);
+        topology
     }
 
     fn range_index(&self, slot: u16) -> usize {
@@ -164,6 +175,18 @@ impl Topology {
         let own = self.layout.member;
         let cost = |it: &&Shard| (it.leader != Some(own), it.leader.is_none(), !it.replicas.contains(&own));
         self.layout.shards.iter().min_by_key(cost).map_or(self.layout.first, |shard| shard.id)
+    }
+
+    /// Returns where to offer a login that `shard` has declined: to the first shard, or else to each in turn.
+    pub(crate) fn login_shard_after(&self, shard: ShardId) -> ShardId {
+        let all = self.layout.shards.iter().map(|it| it.id);
+        let later = all.clone().skip_while(|id| *id != shard).skip(1);
+        [self.layout.first]
+            .into_iter()
+            .chain(later)
+            .chain(all)
+            .find(|id| self.has_leader(*id))
+            .unwrap_or(shard)
     }
 }
 

@@ -28,11 +28,13 @@ use crate::contract::{Answer, ClientId, Conditions, Outgoing, Postponed, Respons
 use crate::database::{Backlog, Class, Counters, Database, IS_OPEN, LARGE_REPLY_BYTES};
 use crate::environment::Environment;
 use crate::interpreter::{Busy, Scripting};
+use crate::server::transfer::await_commit;
 use crate::session::Client;
 use crate::settings::{Durability, Reads, Settings};
 use crate::sharding::{ShardRole, Sharding};
 use crate::slow_log::CommandLog;
 use crate::statistics::Statistics;
+use crate::switch::Switch;
 use crate::topology::Topology;
 use crate::tracking::Trackers;
 use crate::users::Users;
@@ -40,6 +42,7 @@ use crate::waits::Waits;
 use crate::watches::Watches;
 pub(crate) use commits::Fate;
 pub(crate) use ownership::NOT_SERVED;
+use ownership::needs_login;
 
 /// A call executes no further request once its replies have this size.
 const ANSWER_BYTES: usize = 256 << 10;
@@ -68,6 +71,7 @@ pub struct Engine {
     pub(crate) topology: Topology,
     pub(crate) shard_role: ShardRole,
     pub(crate) sharding: Box<Sharding>,
+    pub(crate) switch: Switch,
     pub(crate) scripting: Scripting,
     pub(crate) memcached: Box<quorate_memcached::Store>,
     pub(crate) environment: Box<dyn Environment>,
@@ -106,6 +110,7 @@ impl Engine {
             topology: Topology::default(),
             shard_role: ShardRole::default(),
             sharding: Box::default(),
+            switch: Switch::default(),
             scripting: Scripting::default(),
             memcached: Box::default(),
             environment,
@@ -311,8 +316,21 @@ impl Engine {
             answer.map(|answer| answer.into_iter().for_each(|answer| self.pending.insert(0, (id, answer))))
         };
         self.put_client(client);
+        self.check_lease(position);
         self.end_call(position);
         answered
+    }
+
+    /// Makes the responses of a call wait for a commit if the lease has ended while it ran: the call was
+    /// slow, or the process was suspended. That commit proves that no other leader has served meanwhile.
+    fn check_lease(&mut self, began_at: u64) {
+        let end_ms = self.db.conditions.lease_end_ms.filter(|_| !self.pending.is_empty());
+        if end_ms.is_some_and(|end_ms| self.environment.monotonic_ms() >= end_ms) {
+            self.sharding.awaits_commit = true;
+            if self.db.table.position() == began_at || self.settings.durability == Durability::None {
+                await_commit(&mut self.db);
+            }
+        }
     }
 
     /// Removes and returns the responses. Each client must get its own in this order.
@@ -345,7 +363,10 @@ impl Engine {
         let mut args = Vec::new();
         let mut rest = requests;
         let mut unfetched = requests.len();
-        self.users.log_in_without_password(&mut client.profile);
+        let has_current_users = self.has_current_users();
+        if has_current_users {
+            self.users.log_in_without_password(&mut client.profile);
+        }
         let login = user_id(client);
         while !rest.is_empty() && !client.closes && reply.mark() < ANSWER_BYTES && !self.db.has_worked_long()
         {
@@ -359,7 +380,8 @@ impl Engine {
             {
                 return Ok(Some(Response::Closed));
             }
-            match self.is_shard() && self.must_decline(client, &args) {
+            let is_unchecked = !has_current_users && needs_login(client, &args);
+            match is_unchecked || self.is_shard() && self.must_decline(client, &args) {
                 true if rest.len() < requests.len() => break,
                 true => return Ok(Some(self.decline(client))),
                 false => {}

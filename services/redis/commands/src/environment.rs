@@ -17,6 +17,11 @@ pub trait WaitingCalls {
 
 /// The host's services to an engine. `()` is an environment in which no time passes.
 pub trait Environment: Send {
+    /// Reads the clock of [`Conditions::monotonic_ms`](crate::Conditions::monotonic_ms) again.
+    fn monotonic_ms(&self) -> u64 {
+        0
+    }
+
     /// Reads a monotonic clock. It only measures how long commands take.
     fn stopwatch_us(&self) -> u64 {
         0

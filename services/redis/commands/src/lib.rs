@@ -32,6 +32,7 @@ mod data;
 mod engine;
 mod environment;
 mod interpreter;
+mod pops;
 mod registry;
 mod routing;
 mod scripting;
@@ -42,6 +43,7 @@ pub mod shard_steps;
 mod sharding;
 mod slow_log;
 mod statistics;
+mod switch;
 mod topology;
 mod users;
 
@@ -57,6 +59,7 @@ pub use environment::{Environment, WaitingCalls};
 pub use interpreter::{
     Abort, Caller, FUNCTION_FLAGS, Function, Interpreter, Loaded, ScriptId, is_function_name,
 };
+pub use pops::{Pops, has_pop};
 pub use quorate_data::database::Counters;
 pub use registry::{commands, has_only_reads, is_repeatable, keys_of, may_block, may_remove};
 pub use server::REDIS_VERSION;

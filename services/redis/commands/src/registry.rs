@@ -213,7 +213,7 @@ pub fn may_remove(mut session: &[u8], mut requests: &[u8]) -> bool {
             "getset" | "eval" | "evalsha" | "fcall" => true,
             "getex" | "persist" | "expire" | "pexpire" | "expireat" | "pexpireat" => false,
             "hgetex" | "hpersist" | "hexpire" | "hpexpire" | "hexpireat" | "hpexpireat" => false,
-            "memcached|write" | "memcached|flush" => false,
+            "memcached|write" | "memcached|flush" | "shard|mset" => false,
             "set" => args[3..].iter().any(|option| is(option, "get")),
             _ => command.has(WRITE) && !command.has(DENY_OOM),
         };

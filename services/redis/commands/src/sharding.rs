@@ -64,7 +64,7 @@ pub(crate) struct Sharding {
     /// Set while the table may have stray keys: the scan cursor at which their deletion continues.
     pub sweep_cursor: Option<u64>,
     pub upkeep_ms: u64,
-    /// The current call reports the hidden database, so it waits for its commit under every durability.
+    /// The current call waits for its commit under every durability, as when it reports the hidden database.
     pub awaits_commit: bool,
     pub stall: String,
     /// The number of updates of the shared state that were adopted in this epoch.

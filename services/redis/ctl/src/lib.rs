@@ -45,7 +45,7 @@ enum Action {
         #[arg(long, value_name = "FILE")]
         rdb: Option<std::path::PathBuf>,
     },
-    /// Copy a running Redis or Valkey into an empty cache, and follow its writes until they stop
+    /// Copy a running Redis or Valkey into an empty cache, and follow its writes until --switch
     Follow(moving::Follow),
     /// List all caches
     List,
@@ -207,7 +207,7 @@ async fn set(
     }
     let cache = find(context, name).await?;
     let id = cache.id;
-    let has_further_shards = cache.shards.len() > 1;
+    let groups = cache.shards.clone();
     let before = cache.settings.unwrap_or_default();
     let wanted = settings.over(before);
     check_change(name, before, wanted)?;
@@ -231,9 +231,6 @@ async fn set(
         }
     })?;
     done(context, "changed", cache, password)?;
-    if has_further_shards && sets_password {
-        shards::warn_of_outdated(context, id).await;
-    }
     if unlock {
         let words = ["ACL", "SETUSER", "default", "on", "allkeys", "allchannels", "allcommands"];
         reply(&context.client.write(&request(id, &words)).await?)?;
@@ -242,6 +239,9 @@ async fn set(
     }
     if settings.port.is_some() {
         list::await_port(&context.client, id, name).await;
+    }
+    if groups.len() > 1 && sets_password {
+        shards::confirm_password(context, &groups).await?;
     }
     Ok(())
 }

@@ -23,7 +23,11 @@ pub(super) struct Follow {
     /// Delete all keys and functions of the cache first
     #[arg(long)]
     replace: bool,
-    /// End once nobody has written to the source for this long
+    /// Once the source is quiet and all is copied, open the cache to clients, and exit. A command that
+    /// follows the source already does so, and ends too
+    #[arg(long)]
+    switch: bool,
+    /// For --switch: how long nobody must have written to the source
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     quiet_seconds: u64,
 }
@@ -35,8 +39,8 @@ impl Follow {
         if !cache.settings.unwrap_or_default().complete {
             return Err(ClientError::Input(unfinished(&self.name)));
         }
-        let quiet = Duration::from_secs(self.quiet_seconds);
-        let keys = quorate_transfer::follow(&context.client, cache.id, &source, self.replace, quiet).await?;
+        let switch = self.switch.then(|| Duration::from_secs(self.quiet_seconds));
+        let keys = quorate_transfer::follow(&context.client, cache.id, &source, self.replace, switch).await?;
         let text =
             format!("Cache {} has {keys} keys; later writes to the source are not copied\n", self.name);
         context.output.show(&json!({ "name": self.name, "keys": keys }), text)

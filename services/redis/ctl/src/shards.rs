@@ -8,7 +8,7 @@ use quorate_client::ClientError;
 use quorate_resp::Frame;
 use serde_json::json;
 
-use super::{all, find, reply, request};
+use super::{find, reply, request};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -72,19 +72,26 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Names the shards that a change of the password cannot have reached.
-pub(super) async fn warn_of_outdated(context: &Context, id: u32) {
-    let cache = match all(context, true).await {
-        Ok(caches) => caches.into_iter().find(|cache| cache.id == id),
-        Err(error) => return eprintln!("quorate: some shards may still have the old password: {error}"),
-    };
-    for shard in cache.iter().flat_map(|cache| cache.shards.iter().skip(1)).filter(|it| it.leader == 0) {
-        eprintln!(
-            "quorate: the shard {} has no leader, so it keeps the old password until it has caught up \
-             with the first shard",
+/// Fails unless all shards have the same user `default` as the first.
+pub(super) async fn confirm_password(
+    context: &Context,
+    shards: &[pb::CacheShard],
+) -> Result<(), ClientError> {
+    let mut first = None;
+    for shard in shards {
+        let answer = context.client.read(&request(shard.id, &["ACL", "GETUSER", "default"])).await;
+        let cause = match answer.and_then(|answer| reply(&answer)) {
+            Ok(user) if *first.get_or_insert_with(|| user.clone()) == user => continue,
+            Ok(_) => "it still has the old one".into(),
+            Err(error) => error.to_string(),
+        };
+        return Err(ClientError::Input(format!(
+            "the new password is stored, but the shard {} has not confirmed it: {cause}; it gets it as \
+             soon as the first shard can reach it",
             shard.name
-        );
+        )));
     }
+    Ok(())
 }
 
 /// Returns ranges of slots as in `0-99,200`.

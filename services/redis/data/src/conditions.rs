@@ -17,6 +17,8 @@ pub struct UnixTime {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Conditions {
     pub monotonic_ms: u64,
+    /// The monotonic time at which the lease ends under which a leader executes a call.
+    pub lease_end_ms: Option<u64>,
     pub time: UnixTime,
     /// The memory that the operator has given the cache. `maxmemory` can only lower it.
     pub memory_limit: u64,

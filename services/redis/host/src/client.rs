@@ -50,14 +50,18 @@ struct Served<E> {
 
 pub async fn serve(socket: Socket, session: impl Endpoint, client: Client) -> io::Result<()> {
     let mut served = Served::new(socket, session, client)?;
-    poll_fn(|context| served.poll(context)).await?;
-    drop(served.session);
+    let outcome = poll_fn(|context| served.poll(context)).await;
+    served.session.end();
+    // The replies that have been written count as delivered, also those to a client that is evicted.
+    if outcome.is_err() && !served.is_known {
+        return outcome;
+    }
     let linger = async {
         served.socket.shutdown().await?;
         tokio::io::copy(&mut served.socket, &mut tokio::io::sink()).await
     };
     _ = tokio::time::timeout(LINGER, linger).await;
-    Ok(())
+    outcome
 }
 
 impl<E: Endpoint> Served<E> {

@@ -30,6 +30,13 @@ pub trait Endpoint {
     fn is_idle(&self) -> bool;
     /// Returns true if requests wait for their answers, and all of them, sent or buffered, only read.
     fn awaits_only_reads(&self) -> bool;
+    /// Ends the session of a client that gets no further output. Pops whose replies it has not got are
+    /// undone.
+    fn end(self)
+    where
+        Self: Sized,
+    {
+    }
 }
 
 impl Endpoint for Session {
@@ -79,5 +86,9 @@ impl Endpoint for Session {
 
     fn awaits_only_reads(&self) -> bool {
         self.connection.awaits_only_reads()
+    }
+
+    fn end(self) {
+        self.abandon();
     }
 }

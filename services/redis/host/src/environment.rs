@@ -48,6 +48,10 @@ impl MemberEnvironment {
 }
 
 impl Environment for MemberEnvironment {
+    fn monotonic_ms(&self) -> u64 {
+        crate::time::monotonic_ms()
+    }
+
     fn stopwatch_us(&self) -> u64 {
         monotonic_us()
     }

@@ -59,6 +59,7 @@ impl CacheFrontend {
         }
         let mut session = Session::new(&self.route, id, origin);
         session.meter = meter;
+        session.shared = Some(Arc::clone(&self.shared));
         // Only a later change reaches the session as mail.
         session.has_input_ended = is_sharded();
         Some(Box::pin(crate::client::serve(socket, session, client)))

@@ -45,6 +45,7 @@ mod metrics;
 mod pushes;
 mod reports;
 mod resharding;
+mod returns;
 mod route;
 mod routed;
 mod runner;

@@ -140,6 +140,13 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future
             Message::Reset { group } => shared.route(group).broadcast(&Mail::Reset { group, member }),
             Message::UnmetSettings { group, text } => *shared.route(group).unmet_settings.lock() = text,
             Message::Stall { group, text } => *shared.route(group).stall.lock() = text,
+            Message::MapsRead { group, maps, is_new } => {
+                let route = shared.route(group);
+                let mut readers = route.readers.lock();
+                for (program, map) in maps {
+                    if is_new { readers.set(program, map) } else { readers.merge(program, map) }
+                }
+            }
             Message::Health(health) => {
                 shared.health.lock().insert(member, health);
                 shared.apply_disk_reports();
@@ -197,6 +204,10 @@ fn register(shared: &Shared, number: u64) -> Arc<Link> {
     let link = links.entry(number).or_default();
     link.send(Message::Health(shared.own_health()));
     for route in shared.all_routes() {
+        let maps = route.readers.lock().all();
+        if !maps.is_empty() && shared.can_share_maps() {
+            link.send(Message::MapsRead { group: route.group, maps, is_new: false });
+        }
         if let round @ Some(_) = route.claimed_round(shared.cluster.member()) {
             link.send(Message::Claim { group: route.group, round });
             shared.warnings_of(&route).into_iter().flatten().for_each(|message| link.send(message));

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use quorate_cache::{Address, Request};
 use quorate_commands::{ClientId, Response, ShardRole};
 use quorate_node::groups::GroupId;
-use quorate_redis_cluster::Topology;
+use quorate_redis_cluster::{Readers, Topology};
 
 use crate::buffers::{Buffers, Usage};
 use crate::holders::Holders;
@@ -106,6 +106,8 @@ pub struct Route {
     pub runner: Mutex<Option<Arc<Runner>>>,
     /// Only a first shard has one. It is locked before the tables of `Shared`, and before any `state`.
     pub topology: Mutex<Option<Arc<Topology>>>,
+    /// Only those of a first shard are used.
+    pub readers: Mutex<Readers>,
     /// The disk of one of the replicas is nearly full.
     pub is_disk_full: AtomicBool,
     /// This cache's part of the member's memory for buffers.
@@ -124,6 +126,8 @@ struct State {
     claims: Vec<Claim>,
     predecessor: Option<u64>,
     sessions: BTreeMap<ClientId, Arc<Mailbox<Mail>>>,
+    /// The sessions that have been aborted. They still get their answers, which may hold popped elements.
+    aborted: BTreeSet<ClientId>,
     /// The large buffers of sessions. Those that may hold removed data have a budget of their own, so that no
     /// client that only reads, adds or subscribes costs a worker its job.
     buffers: Buffers,
@@ -144,13 +148,14 @@ impl State {
 
     fn abort(&mut self, group: GroupId, client: ClientId) {
         tracing::warn!(group, client, "a cache's client is closed: its buffers are too large");
-        self.remove(client).inspect(|mailbox| mailbox.post(Mail::Abort));
+        self.release(client);
+        self.aborted.insert(client);
+        self.sessions.get(&client).inspect(|mailbox| mailbox.post(Mail::Abort));
     }
 
-    fn remove(&mut self, client: ClientId) -> Option<Arc<Mailbox<Mail>>> {
+    fn release(&mut self, client: ClientId) {
         self.buffers.set(client, None);
         self.removals.set(client, None);
-        self.sessions.remove(&client)
     }
 }
 
@@ -167,6 +172,7 @@ impl Route {
             shard_role: Mutex::default(),
             runner: Mutex::default(),
             topology: Mutex::default(),
+            readers: Mutex::default(),
             is_disk_full: false.into(),
             buffer_share: MIN_BUFFER_BYTES.into(),
             can_report_congestion: false.into(),
@@ -215,7 +221,10 @@ impl Route {
     }
 
     pub fn leave(&self, client: ClientId) {
-        self.state.lock().remove(client);
+        let mut state = self.state.lock();
+        state.release(client);
+        state.aborted.remove(&client);
+        state.sessions.remove(&client);
     }
 
     pub fn post(&self, client: ClientId, mail: Mail) {
@@ -232,7 +241,15 @@ impl Route {
         let transit = self.transit();
         let mut state = self.state.lock();
         let Some(mailbox) = state.sessions.get(&client) else { return };
-        if is_counted && !transit.admits(size.saturating_mul(mailbox.len() + 1), is_pushed) {
+        if state.aborted.contains(&client) {
+            if is_pushed {
+                return;
+            }
+        } else if is_counted && !transit.admits(size.saturating_mul(mailbox.len() + 1), is_pushed) {
+            // The answer precedes the end of the session, which then gives back what it has popped.
+            if !is_pushed {
+                mailbox.post(Mail::Response { group: self.group, attachment, response, _charge: None });
+            }
             return state.abort(self.group, client);
         }
         let charge = match &mut response {
@@ -307,7 +324,7 @@ impl Route {
     /// Records the state of a session's buffers, and aborts sessions while a budget is exceeded.
     pub fn charge(&self, client: ClientId, usage: Usage, now_ms: u64) {
         let mut state = self.state.lock();
-        if state.sessions.contains_key(&client) {
+        if state.sessions.contains_key(&client) && !state.aborted.contains(&client) {
             state.buffers.set(client, (!usage.has_removals).then_some(usage));
             state.removals.set(client, usage.has_removals.then_some(usage));
             if !state.congested_links.contains(&LOCAL_LINK) {

@@ -11,10 +11,11 @@ use bytes::{Bytes, BytesMut};
 use quorate_cache::Request;
 use quorate_commands::{Answer, ClientId, LocalCall, Origin};
 use quorate_node::groups::GroupId;
-use quorate_redis_cluster::{Host, Router, Status};
+use quorate_redis_cluster::{Host, MapId, Router, Status};
 
 use crate::buffers::{CHARGE_UNIT_BYTES, Usage};
 use crate::endpoint::Endpoint;
+use crate::link::Message;
 use crate::mailbox::Mailbox;
 use crate::meter::{Meter, TOO_MANY_CONNECTIONS};
 use crate::route::{Claim, Mail, Route, Target};
@@ -80,6 +81,18 @@ impl Host for Paths {
             mailbox.post(Mail::Shared(crate::resharding::share(&shared, cache).await));
         });
     }
+
+    fn map(&mut self, program: u64) -> Option<MapId> {
+        self.first.readers.lock().get(program)
+    }
+
+    fn set_map(&mut self, program: u64, map: MapId) {
+        if self.shared.can_share_maps() {
+            self.first.readers.lock().set(program, map);
+            let maps = vec![(program, map)];
+            self.shared.broadcast(&Message::MapsRead { group: self.first.group, maps, is_new: true });
+        }
+    }
 }
 
 pub struct Routed {
@@ -97,6 +110,7 @@ pub struct Routed {
     charged: Usage,
     charged_shard: GroupId,
     is_aborted: bool,
+    is_abandoned: bool,
 }
 
 impl Routed {
@@ -143,6 +157,7 @@ impl Routed {
             charged: Usage::default(),
             charged_shard: first.group,
             is_aborted: false,
+            is_abandoned: false,
         }
     }
 
@@ -177,7 +192,11 @@ impl Routed {
                     router.on_deleted(group, now_ms);
                     has_new_leaders = true;
                 }
-                Mail::Deleted(_) | Mail::Abort => self.is_aborted = true,
+                Mail::Abort => self.is_aborted |= !self.is_abandoned,
+                Mail::Deleted(_) => {
+                    self.is_aborted = true;
+                    router.detach(paths);
+                }
             }
         }
         if has_new_leaders {
@@ -278,6 +297,20 @@ impl Endpoint for Routed {
 
     fn awaits_only_reads(&self) -> bool {
         self.router.awaits_only_reads()
+    }
+
+    fn end(mut self) {
+        if !self.router.has_pops() {
+            return;
+        }
+        self.router.abandon();
+        self.is_aborted = false;
+        self.is_abandoned = true;
+        let Paths { id, shared, first, by_shard, .. } = &self.paths;
+        by_shard.values().for_each(|path| path.route.charge(*id, Usage::default(), monotonic_ms()));
+        let shared = Arc::clone(shared);
+        let first = Arc::clone(first);
+        crate::returns::spawn(shared, first, self, |routed| routed.router.take_pops());
     }
 }
 

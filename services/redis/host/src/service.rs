@@ -155,7 +155,7 @@ impl Shared {
         self.converse(&route, Session::new(&route, self.new_id(), origin), &requests).await
     }
 
-    async fn converse(
+    pub(crate) async fn converse(
         self: &Arc<Self>,
         route: &Route,
         mut session: impl Endpoint + Send + 'static,

@@ -10,6 +10,7 @@ use crate::buffers::{CHARGE_UNIT_BYTES, Usage};
 use crate::mailbox::Mailbox;
 use crate::meter::{Meter, TOO_MANY_CONNECTIONS};
 use crate::route::{Claim, Mail, Route, Target};
+use crate::shared::Shared;
 use crate::time::{Alarm, monotonic_ms};
 
 /// Without a leader, a call is offered again to a busy follower after this time.
@@ -33,6 +34,8 @@ pub struct Session {
     pub has_input_ended: bool,
     /// `None` for an operator's session.
     pub meter: Option<Meter>,
+    /// Set for the session of a client with a socket, whose pops may have to be undone.
+    pub shared: Option<Arc<Shared>>,
     id: ClientId,
     route: Arc<Route>,
     mailbox: Arc<Mailbox<Mail>>,
@@ -47,6 +50,7 @@ pub struct Session {
     alarm: Alarm,
     charged: Usage,
     is_aborted: bool,
+    is_abandoned: bool,
 }
 
 impl Session {
@@ -55,6 +59,7 @@ impl Session {
             connection: Connection::new(new_session(origin)),
             has_input_ended: false,
             meter: None,
+            shared: None,
             id,
             route: Arc::clone(route),
             mailbox: route.join(id),
@@ -66,6 +71,7 @@ impl Session {
             alarm: Alarm::default(),
             charged: Usage::default(),
             is_aborted: false,
+            is_abandoned: false,
         }
     }
 
@@ -99,6 +105,18 @@ impl Session {
             Step::Wait(until_ms) => Progress::Waiting(until_ms),
             Step::Close => Progress::Closed,
         }
+    }
+
+    /// See [`Endpoint::end`](crate::endpoint::Endpoint::end).
+    pub fn abandon(mut self) {
+        let Some(shared) = self.shared.take().filter(|_| self.connection.has_pops()) else { return };
+        self.connection.abandon();
+        self.is_aborted = false;
+        self.is_abandoned = true;
+        self.route.charge(self.id, Usage::default(), monotonic_ms());
+        crate::returns::spawn(shared, Arc::clone(&self.route), self, |session| {
+            session.connection.take_pops()
+        });
     }
 
     /// Returns true if the follower on this member has answered some requests.
@@ -182,7 +200,11 @@ impl Session {
                     self.is_aborted |=
                         self.has_called && connection.is_idle() && !connection.is_authenticated();
                 }
-                Mail::Abort | Mail::Deleted(_) => self.is_aborted = true,
+                Mail::Abort => self.is_aborted |= !self.is_abandoned,
+                Mail::Deleted(_) => {
+                    self.is_aborted = true;
+                    connection.close();
+                }
             }
         }
     }

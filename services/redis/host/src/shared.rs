@@ -118,6 +118,10 @@ impl Shared {
         }
     }
 
+    pub fn can_share_maps(&self) -> bool {
+        self.cluster.node.level.get() >= levels::CACHE_MAP_READERS
+    }
+
     pub fn broadcast(&self, message: &Message) {
         self.links.read().values().for_each(|link| link.send(message.clone()));
     }

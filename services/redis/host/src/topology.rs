@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use quorate_config::Url;
-use quorate_kv::{DirectoryEntry, SLOT_COUNT};
+use quorate_kv::{DirectoryEntry, SLOT_COUNT, levels};
 use quorate_node::groups::GroupId;
 use quorate_protocol::NodeId;
 use quorate_redis_cluster::{Layout, Node, Shard, Topology};
@@ -69,6 +69,7 @@ impl Shared {
         Layout {
             is_sharded: true,
             is_proxy: map.is_proxy,
+            can_check_parts: self.cluster.node.level.get() >= levels::CACHE_SPLIT_CHECKS,
             memory_bytes: map.memory_bytes,
             ranges: map.ranges().map(|(range, shard)| (range.first..=range.last, shard)).collect(),
             version: map.generation.saturating_sub(migration.is_some_and(|it| !it.is_routed).into()),

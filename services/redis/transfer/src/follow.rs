@@ -10,13 +10,15 @@ use std::time::Duration;
 
 use quorate_client::{Client, ClientError};
 use tokio::runtime::Handle;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 
+use crate::import::Import;
 use crate::quiet::Quiet;
 use crate::replica::{Replica, Snapshot, request_snapshot};
 use crate::replies::{Info, Result, failure};
 use crate::scan::copy_keys;
 use crate::source::{Link, Source, broken};
+use crate::switch;
 use crate::target::Target;
 use crate::topology::Topology;
 
@@ -32,8 +34,11 @@ struct Feed {
 /// A connection on which a snapshot begins, unless the source forbids replicas.
 type Stream = (Link, Option<Snapshot>);
 
-/// Copies a source into a cache until nobody has written to the source for `quiet`, and returns the number
-/// of keys. Progress goes to standard error. Connecting to the source blocks the thread.
+/// Copies a source into a cache, follows it until the switch, and returns the number of keys. Progress goes
+/// to standard error. Connecting to the source blocks the thread.
+///
+/// `switch` is the period without a write after which the copy is complete. If another command follows the
+/// source already, it is told to end so. With `None`, this one follows until it is told.
 ///
 /// # Errors
 /// Fails if the cache has keys, unless `replaces`, and whenever the copy might differ from the source.
@@ -42,9 +47,17 @@ pub async fn follow(
     id: u32,
     source: &Source,
     replaces: bool,
-    quiet: Duration,
+    switch: Option<Duration>,
 ) -> Result<u64> {
     let target = Target::new(client, id).await?;
+    let first = Import::new(client, id);
+    let address = source.address();
+    if let Some(period) = switch.filter(|_| !replaces)
+        && first.info().await?.field("loading") == Some("1")
+    {
+        switch::request(&first, &address, period).await?;
+        return Ok(target.totals().await?.keys);
+    }
     let totals = target.totals().await?;
     if !replaces && totals.keys > 0 {
         return Err(failure(
@@ -64,9 +77,19 @@ pub async fn follow(
         );
     }
     let streams = request_snapshots(&feeds, links).await?;
+    if switch.is_none() && streams.iter().any(|(_, snapshot)| snapshot.is_none()) {
+        return Err(failure(
+            "a source that forbids replicas cannot be followed: stop its writers, and add --switch",
+        ));
+    }
     target.begin(if replaces { "any" } else { "empty" }).await?;
     let copied = async {
-        copy_all(&feeds, streams, quiet).await?;
+        let quiet = Arc::new(Quiet::new(feeds.len(), switch));
+        let listener =
+            switch.is_none().then(|| tokio::spawn(switch::listen(first, address, Arc::clone(&quiet))));
+        let outcome = copy_all(&feeds, streams, &quiet).await;
+        listener.inspect(JoinHandle::abort);
+        outcome?;
         // A migration may have begun after the last periodic check.
         for feed in feeds.iter().filter(|feed| feed.node.is_some()) {
             feed.labelled(feed.source.connect().and_then(|mut link| feed.check_topology(&mut link)))?;
@@ -116,13 +139,12 @@ async fn request_snapshots(feeds: &[Feed], links: Vec<Link>) -> Result<Vec<Strea
 }
 
 /// Returns the first failure, once all threads have ended.
-async fn copy_all(feeds: &[Feed], streams: Vec<Stream>, period: Duration) -> Result {
+async fn copy_all(feeds: &[Feed], streams: Vec<Stream>, quiet: &Arc<Quiet>) -> Result {
     let sockets: std::io::Result<Vec<_>> = streams.iter().map(|(link, _)| link.socket.try_clone()).collect();
     let sockets = sockets.map_err(broken)?;
-    let quiet = Arc::new(Quiet::new(feeds.len(), period));
     let mut threads = JoinSet::new();
     for (index, (feed, stream)) in feeds.iter().cloned().zip(streams).enumerate() {
-        let quiet = Arc::clone(&quiet);
+        let quiet = Arc::clone(quiet);
         threads.spawn_blocking(move || {
             feed.labelled(Handle::current().block_on(feed.copy(stream, &quiet, index)))
         });

@@ -141,7 +141,7 @@ impl Import {
     }
 
     /// Repeats a request until the cache has answered it.
-    async fn execute(&self, args: &[&[u8]]) -> Result<String> {
+    pub async fn execute(&self, args: &[&[u8]]) -> Result<String> {
         let mut requests = Vec::new();
         encode_request(args, &mut requests);
         let request = pb::CacheExecuteRequest { id: self.id, routed: false, requests: requests.into() };

@@ -14,6 +14,7 @@ mod replies;
 mod scan;
 mod slots;
 mod source;
+mod switch;
 mod target;
 mod topology;
 

@@ -14,7 +14,8 @@ pub(crate) struct Activity {
 }
 
 pub(crate) struct Quiet {
-    period: Duration,
+    /// `None` until a switch is requested.
+    period: Mutex<Option<Duration>>,
     /// By the index of the primary; `None` while its snapshot is copied.
     primaries: Mutex<BTreeMap<usize, Option<Activity>>>,
     is_announced: AtomicBool,
@@ -22,9 +23,13 @@ pub(crate) struct Quiet {
 }
 
 impl Quiet {
-    pub fn new(count: usize, period: Duration) -> Quiet {
+    pub fn new(count: usize, period: Option<Duration>) -> Quiet {
         let primaries = Mutex::new((0..count).map(|index| (index, None)).collect());
-        Quiet { period, primaries, is_announced: false.into(), is_reached: false.into() }
+        Quiet { period: period.into(), primaries, is_announced: false.into(), is_reached: false.into() }
+    }
+
+    pub fn set_period(&self, period: Option<Duration>) {
+        *self.period.lock() = period;
     }
 
     /// Stops waiting for a primary that has no stream of writes.
@@ -37,14 +42,16 @@ impl Quiet {
         let mut primaries = self.primaries.lock();
         primaries.insert(index, Some(activity));
         let Some(all) = primaries.values().copied().collect::<Option<Vec<_>>>() else { return false };
+        let period = *self.period.lock();
         if !self.is_announced.swap(true, Ordering::Relaxed) {
-            eprintln!(
-                "Following the source. Stop its writers; this ends after {:?} without a write",
-                self.period
-            );
+            match period {
+                Some(period) => eprintln!("Following the source, until it has had no write for {period:?}"),
+                None => eprintln!("Following the source. Stop its writers, and run this again with --switch"),
+            }
         }
         let written_at = all.iter().map(|it| it.written_at).fold(activity.written_at, Instant::max);
-        if all.iter().all(|it| it.current_at.is_some_and(|at| at.duration_since(written_at) >= self.period)) {
+        let is_quiet = |at: Instant| period.is_some_and(|period| at.duration_since(written_at) >= period);
+        if all.iter().all(|it| it.current_at.is_some_and(is_quiet)) {
             self.is_reached.store(true, Ordering::Relaxed);
         }
         self.is_reached.load(Ordering::Relaxed)

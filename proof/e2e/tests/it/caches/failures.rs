@@ -134,6 +134,34 @@ fn a_resumed_leader_answers_nothing_stale() {
 }
 
 #[test]
+fn a_leader_that_is_stopped_during_a_read_does_not_answer_it() {
+    let cluster = start(setup(3), "");
+    retry(&cluster, 0, "SET a old");
+    let paused = leader(&cluster);
+    let mut redis = Redis::at(&cluster, paused);
+    let read = |turns: u64| format!("EVAL_RO for\ti=1,{turns}\tdo\tend\treturn(redis.call('get','a')) 0");
+    // The script grows until it is still running when its member is stopped.
+    let is_stopped_within = |turns: &u64| {
+        redis.send(&read(*turns)).expect("sent");
+        std::thread::sleep(Duration::from_millis(200));
+        cluster.hang(paused, true);
+        redis.socket.set_read_timeout(Some(Duration::from_millis(50))).expect("a timeout");
+        let is_running = redis.socket.peek(&mut [0]).is_err();
+        redis.socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+        if !is_running {
+            cluster.hang(paused, false);
+            assert_eq!(redis.receive().expect("a reply"), "old");
+        }
+        is_running
+    };
+    (18..34).map(|exponent| 1 << exponent).find(is_stopped_within).expect("a script that takes long enough");
+    retry(&cluster, (paused + 1) % 3, "SET a new");
+    cluster.hang(paused, false);
+    assert_ne!(redis.receive().unwrap_or_default(), "old");
+    assert_eq!(retry(&cluster, paused, "GET a"), "new");
+}
+
+#[test]
 fn a_leader_whose_clock_is_a_year_ahead_expires_nothing() {
     let mut cluster = Cluster::prepare(setup(3));
     let Some(wrapper) = program_a_year_ahead(cluster.home()) else { return };

@@ -68,7 +68,7 @@ impl Source {
     }
 
     fn line(&self) -> String {
-        format!("cache follow jobs --quiet-seconds 3 --from redis://:p%40ss@127.0.0.1:{}", self.port)
+        format!("cache follow jobs --switch --quiet-seconds 3 --from redis://:p%40ss@127.0.0.1:{}", self.port)
     }
 
     /// Starts `quorate cache follow`, and keeps writing to the source until `work` returns. Returns the
@@ -168,6 +168,24 @@ fn each_write_is_applied_once_across_a_failover() {
 }
 
 #[test]
+fn a_pause_of_the_writers_is_no_switch() {
+    let Some(mut source) = Source::start("VALKEY_SERVER", "") else { return };
+    let cluster = start(setup(1), "");
+    source.fill();
+    let line = source.line().replace("--switch --quiet-seconds 3", "--quiet-seconds 1");
+    let mut process =
+        Process::start(quorate().args(line.split(' ')).args(["--endpoints", &cluster.endpoint(0)]));
+    process.says("Following");
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert!(Redis::at(&cluster, 0).call("GET late").starts_with("-LOADING"), "it has ended by itself");
+    source.run("SET late 1");
+    assert_refused(&cluster, &format!("{} --switch", line.replace("127.0.0.1", "localhost")), "follows 127.");
+    assert_eq!(json(&cluster, 0, &format!("{line} --switch"))["keys"], 8);
+    process.ends_with(0, &[]);
+    source.assert_copied(&cluster, 0);
+}
+
+#[test]
 fn hsetex_with_keepttl_is_translated_for_release_0_4() {
     let Some(release) = folder("-0.4") else { return };
     let Some(mut source) = Source::start("VALKEY_SERVER", "") else { return };
@@ -240,6 +258,7 @@ fn a_source_that_forbids_replicas_is_scanned_and_a_partial_cluster_is_refused() 
     let mut wide = Source::start("REDIS_SERVER", "--databases 32").expect("a server");
     wide.run("SELECT 17; SET far 1");
     assert_refused(&cluster, &format!("{} --replace", wide.line()), "database 17");
+    assert_refused(&cluster, &line.replace(" --switch", ""), "add --switch");
     assert_eq!(retry(&cluster, 0, "GET old"), "1");
     assert_eq!(json(&cluster, 0, &line)["keys"], 7);
     source.assert_copied(&cluster, 0);
@@ -297,7 +316,7 @@ fn a_save_at_a_scanned_source_hides_no_write() {
     source.run("SET n 1; SAVE; ACL SETUSER default -psync");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("redis://:p%40ss@{}", listener.local_addr().expect("an address"));
-    let line = format!("cache follow jobs --replace --from {url}");
+    let line = format!("cache follow jobs --replace --switch --from {url}");
     let relays = std::thread::spawn(move || {
         relay(&listener, &mut source, "SET n 2; SAVE");
         relay(&listener, &mut source, "GET n; SAVE");

@@ -62,6 +62,23 @@ fn a_sharded_cache_is_administered_as_one() {
     check(&cluster, 100, 1);
 }
 
+#[test]
+fn an_mset_that_one_shard_refuses_changes_no_key() {
+    let cluster = start(setup(1).at_highest_level(), "--shards 2 --proxy");
+    let mut redis = Redis::at(&cluster, 0);
+    assert_eq!(retry(&cluster, 0, "ACL SETUSER narrow on nopass ~a ~b +@all"), "OK");
+    assert_eq!(redis.call("AUTH narrow x"), "OK");
+    assert_eq!(redis.call("MSET a 1 b 1"), "OK");
+    assert!(
+        redis.call("MSET a 2 c 2").starts_with("-NOPERM") && redis.call("DEL a c").starts_with("-NOPERM")
+    );
+    assert_eq!(redis.call("GET a"), "1");
+    assert_eq!(retry(&cluster, 0, "CONFIG SET maxmemory 16mb"), "OK");
+    assert_eq!(redis.call("SETRANGE b 9000000 x"), "9000001");
+    assert!(redis.call("MSET a 3 b 3").starts_with("-OOM"));
+    assert_eq!(redis.call("GET a"), "1");
+}
+
 #[tokio::test]
 async fn a_resharding_that_adds_memory_resets_maxmemory() {
     let cluster = start(setup(1).at_highest_level(), "--shards 2 --proxy");
@@ -216,17 +233,37 @@ mod long {
     }
 
     #[test]
-    fn a_new_password_warns_of_a_shard_that_is_down() {
+    fn a_shard_that_has_missed_a_new_password_does_not_accept_the_old_one() {
         let mut cluster = start(setup(3).at_highest_level(), "--shards 3 --replicas 1");
-        let down = shards(&cluster).remove(1);
+        assert_eq!(retry(&cluster, 0, "CONFIG SET requirepass old"), "OK");
+        let all = shards(&cluster);
         let id = |at| u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id");
-        let at = (0..3).find(|at| down["replicas"][0] == id(*at)).expect("a member");
-        let left = [(at + 1) % 3];
+        let [first, at] =
+            [0, 1].map(|shard| (0..3).find(|at| all[shard]["replicas"][0] == id(*at)).expect("a member"));
+        let left = [first];
         cluster.kill(at);
         cluster.await_write(&left);
         let output = cluster.run(&left, &["cache", "set", "jobs", "--new-password", "--command-timeout=30s"]);
         let warnings = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && warnings.contains("jobs.2 has no leader"), "{output:?}");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let password = printed.lines().find_map(|line| line.strip_prefix("Password: ")).expect("a password");
+        // The shard returns while the first one is down, so nothing tells it of the change.
+        cluster.kill(first);
+        cluster.restart(at);
+        cluster.await_write(&[at]);
+        let leader = || json(&cluster, at, "cache shards jobs")["shards"][1]["leader"].clone();
+        wait_until!(leader() == all[1]["replicas"][0], TIMEOUT, "the shard has no leader");
+        let log_in = |password: &str| {
+            Redis::at(&cluster, at).try_call(&format!("AUTH {password}")).unwrap_or_default()
+        };
+        let is_decided = || {
+            let reply = log_in("old");
+            assert_ne!(reply, "OK");
+            reply.starts_with("-WRONGPASS")
+        };
+        wait_until!(is_decided(), TIMEOUT, "no shard checks the login");
+        assert_eq!(log_in(password), "OK");
+        assert!(!output.status.success() && warnings.contains("jobs.2 has not confirmed"), "{output:?}");
     }
 
     #[test]

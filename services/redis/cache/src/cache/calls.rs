@@ -143,6 +143,7 @@ impl<R: Rules> Cache<R> {
     pub(super) fn conditions(&self, may_take_long: bool) -> Option<Conditions> {
         Some(Conditions {
             monotonic_ms: self.now_ms,
+            lease_end_ms: None,
             time: self.unix?,
             memory_limit: self.limits.memory_bytes,
             is_throttled: self.is_throttled(),
@@ -165,17 +166,22 @@ impl<R: Rules> Cache<R> {
         self.clients.response_bytes() < self.limits.response_bytes
     }
 
+    fn lease_end_ms(&self, waiting: &Waiting) -> Option<u64> {
+        let Role::Leader(leader) = &self.role else { return None };
+        Some(leader.lease.end_ms(waiting.arrived_ms))
+    }
+
     fn may_execute(&self, waiting: &Waiting) -> bool {
-        let Role::Leader(leader) = &self.role else { return false };
         self.has_room_for_responses()
             && self.unix.is_some()
-            && leader.lease.covers(waiting.arrived_ms, self.now_ms)
+            && self.lease_end_ms(waiting).is_some_and(|end_ms| self.now_ms < end_ms)
     }
 
     pub(super) fn execute(&mut self, waiting: Waiting, may_take_long: bool, out: &mut Vec<Output>) {
         let Some(conditions) = self.conditions(may_take_long).filter(|_| self.may_execute(&waiting)) else {
             return self.queues.unconfirmed.push_back(waiting);
         };
+        let conditions = Conditions { lease_end_ms: self.lease_end_ms(&waiting), ..conditions };
         let waited_ms = waiting.waited_ms(self.now_ms);
         let logged = self.engine.table().log_len();
         match self.engine.run(waiting.address.client, &waiting.call.requests, waited_ms, conditions) {

@@ -1,6 +1,7 @@
 //! The lease under which a leader executes calls without asking its followers.
 //!
-//! It is renewed only while calls arrive, so the group of an idle cache can become quiescent.
+//! It is renewed only while calls arrive, so the group of an idle cache can become quiescent. Its clock keeps
+//! running during a suspension, and is read before and after each call.
 
 use crate::rules::Rules;
 
@@ -15,6 +16,8 @@ const RETRY_MS: u64 = 20;
 #[derive(Debug, Default)]
 pub(super) struct Lease {
     ends_ms: u64,
+    /// When the last successful confirmation was requested, and when it was answered.
+    requested_ms: u64,
     confirmed_ms: u64,
     retry_ms: u64,
     /// The id and the start time of the pending request to confirm leadership, which renews the lease.
@@ -22,11 +25,14 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// Returns true if a call may be executed. Linearizability needs only that the lease held when the call
-    /// arrived, so calls are served even if a round trip takes longer than a lease. The second condition
-    /// limits what a leader that is cut off can acknowledge under the durability `async`.
-    pub fn covers(&self, arrived_ms: u64, now_ms: u64) -> bool {
-        arrived_ms < self.ends_ms && now_ms < self.confirmed_ms + LEASE_MS
+    /// Returns the time before which a call may be executed and answered.
+    ///
+    /// A confirmation that was requested after the call's arrival makes it linearizable without any clock, so
+    /// calls are served even if a round trip takes longer than a lease. Their time only limits what a leader
+    /// that is cut off can acknowledge under the durability `async`.
+    pub fn end_ms(&self, arrived_ms: u64) -> u64 {
+        let is_confirmed = self.ends_ms > 0 && arrived_ms <= self.requested_ms;
+        if is_confirmed { self.confirmed_ms + LEASE_MS } else { self.ends_ms }
     }
 
     /// Starts a renewal if one is due, and then returns true: the caller must emit `Output::Confirm(id)`.
@@ -43,6 +49,7 @@ impl Lease {
         let Some((_, requested_ms)) = self.requested.take_if(|(own, _)| *own == id) else { return };
         if is_confirmed {
             self.ends_ms = R::lease_start_ms(requested_ms, now_ms) + LEASE_MS;
+            self.requested_ms = requested_ms;
             self.confirmed_ms = now_ms;
         } else {
             self.retry_ms = now_ms + RETRY_MS;

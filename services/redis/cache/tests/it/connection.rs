@@ -207,3 +207,21 @@ fn a_notice_of_idleness_closes_only_a_connection_that_is_idle() {
     notify(&mut connection, 4_000);
     assert_detaches_and_closes(&mut connection);
 }
+
+#[test]
+fn an_evicted_client_gives_back_the_job_that_was_on_its_way() {
+    let mut connection = with_input(b"LPOP jobs\r\n");
+    let consumed = call(&mut connection, 1, 0).requests.len() as u32;
+    connection.abandon();
+    assert_eq!(
+        connection.poll(Some(1), 0),
+        Step::Send { member: 1, attachment: 1, request: Request::Cancel }
+    );
+    assert_eq!(connection.poll(Some(1), 0), Step::Wait(None));
+    let answer = Answer { consumed, replies: "$3\r\njob\r\n".into(), ..Answer::default() };
+    connection.on_response(1, Response::Answer(answer), 0);
+    assert_detaches_and_closes(&mut connection);
+    assert!(connection.output().is_empty());
+    let returns = connection.take_pops().into_returns();
+    assert!(matches!(&returns[..], [request] if request.ends_with(b"LPUSH\r\n$4\r\njobs\r\n$3\r\njob\r\n")));
+}

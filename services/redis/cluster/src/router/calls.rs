@@ -18,7 +18,6 @@ use quorate_resp::Reply;
 
 use super::{Host, PAUSE_BYTES, Router, Status, TRY_AGAIN, retry_ms};
 use crate::frames::{build, error};
-use crate::output::Output;
 use crate::round::{Finish, Shape};
 use crate::topology::{ShardId, TIMEOUT_MS};
 
@@ -41,6 +40,9 @@ const BUSY_RETRY_MS: u64 = 2;
 /// Clients repeat requests after `TRYAGAIN` and `CLUSTERDOWN`, so this error has a code of its own.
 const UNCERTAIN: &str =
     "UNCERTAIN The shard's leader was lost. The command may or may not have been executed";
+
+const UNKNOWN_USERS: &str =
+    "TRYAGAIN No shard that this member can reach is sure to have the newest passwords";
 
 impl Router {
     pub fn on_response(&mut self, shard: ShardId, attachment: u32, response: Response, now_ms: u64) {
@@ -121,15 +123,12 @@ impl Router {
 
     fn on_push(&mut self, at: usize, message: Bytes) {
         // A new session is told to drop all cached keys, but the client has none of this shard yet.
-        if !self.lanes[at].connection.is_authenticated() || self.is_foreign_event(at, &message) {
+        let is_new = !self.lanes[at].connection.is_authenticated();
+        if is_new || self.is_abandoned || self.is_foreign_event(at, &message) {
             return;
         }
         if self.pushed_bytes > MAX_PUSHED_BYTES {
-            self.output = Output::default();
-            self.lanes.iter_mut().for_each(|lane| lane.connection.close());
-            self.round.cut = Some(0);
-            self.is_closing = true;
-            return;
+            return self.abandon();
         }
         self.pushed_bytes += message.len();
         let round = &mut self.round;
@@ -237,6 +236,7 @@ impl Router {
         let lane = &mut self.lanes[at];
         let front = lane.queue.front().copied();
         let is_overdue = lane.declined_since_ms.is_some_and(|since_ms| self.now_ms >= since_ms + TIMEOUT_MS);
+        let is_late = self.now_ms >= self.round.began_ms + TIMEOUT_MS;
         let mut is_stale = lane.is_retired;
         let mut moved = Vec::new();
         for index in take(&mut lane.queue) {
@@ -246,9 +246,16 @@ impl Router {
                 finish,
                 Finish::Merge(_) | Finish::Internal { .. } | Finish::Subscription | Finish::RepeatedLogin
             );
+            // A shard declines logins until it has the users of the first.
+            let is_login = matches!(finish, Finish::Probe | Finish::Identity { .. });
             let target = match part.slot {
                 Some(slot) => Some(self.topology.shard_of(slot)),
                 None if lane.is_retired => (!is_for_shard).then(|| self.topology.home()),
+                None if is_login && is_late => {
+                    self.round.answer(index, error(UNKNOWN_USERS));
+                    continue;
+                }
+                None if is_login => Some(self.topology.login_shard_after(lane.shard)),
                 None => Some(lane.shard),
             };
             match target {

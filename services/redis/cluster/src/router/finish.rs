@@ -28,6 +28,9 @@ impl Router {
 
     /// Moves the replies whose turn has come to the output. Returns true if it has finished a job.
     pub(super) fn deliver(&mut self) -> bool {
+        if self.is_abandoned {
+            return false;
+        }
         let before = self.round.head;
         while let Some(job) = self.round.jobs.get_mut(self.round.head).filter(|job| job.missing == 0) {
             let finish = replace(&mut job.finish, Finish::Forward);
@@ -61,7 +64,16 @@ impl Router {
                 self.round.held_bytes -= reply.len();
                 Some(reply)
             }
-            Finish::Forward => Some(self.round.take_reply(first)),
+            Finish::Forward => {
+                self.note_pop(first);
+                Some(self.round.take_reply(first))
+            }
+            Finish::Checked(request) => {
+                let refusal = self.take_replies(parts).into_iter().find(|reply| is_error(reply));
+                let retry = Retry { is_checked: true, ..Retry::new(Some(request), self.now_ms, self.now_ms) };
+                self.retry = refusal.is_none().then_some(retry);
+                refusal
+            }
             Finish::Merge(merge) => self.merge(&merge, parts),
             Finish::Internal { is_required } => {
                 let has_failed = self.take_replies(parts).iter().any(|reply| is_error(reply));
@@ -161,7 +173,7 @@ impl Router {
         if self.now_ms >= since_ms + TIMEOUT_MS {
             return Some(error(TRY_AGAIN));
         }
-        self.retry = Some(Retry { request, at_ms: retry_ms(since_ms, self.now_ms), since_ms });
+        self.retry = Some(Retry::new(request, retry_ms(since_ms, self.now_ms), since_ms));
         None
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_commands::Command;
 use quorate_resp::split_request;
 
-use super::{MAX_STRANGER_BYTES, PAUSE_BYTES, Router};
+use super::{Host, MAX_STRANGER_BYTES, MapEvent, PAUSE_BYTES, RESERVED, Router};
 use crate::frames::{self, OK, build, error};
 use crate::merge::Merge;
 use crate::round::{Finish, Shape};
@@ -22,7 +22,7 @@ const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
 
 impl Router {
     /// Begins a round, if the last one has ended.
-    pub(super) fn plan(&mut self) {
+    pub(super) fn plan(&mut self, host: &mut dyn Host) {
         if self.is_closing {
             return;
         }
@@ -35,7 +35,7 @@ impl Router {
         self.round.began_ms = self.now_ms;
         if let Some(retry) = &mut self.retry {
             if let Some(request) = retry.request.take_if(|_| retry.at_ms <= self.now_ms) {
-                self.plan_again(&request);
+                self.plan_again(host, &request);
             }
             return;
         }
@@ -51,7 +51,7 @@ impl Router {
             && let Some(rest) = split_request(&batch[start..], &mut args)
         {
             let end = batch.len() - rest.len();
-            let Some(ends_round) = self.admit(&args, batch.slice(start..end)) else { break };
+            let Some(ends_round) = self.admit(host, &args, batch.slice(start..end)) else { break };
             self.uncounted_requests = self.uncounted_requests.saturating_add(1);
             start = end;
             if ends_round {
@@ -61,12 +61,12 @@ impl Router {
         self.requests = batch.slice(start..);
     }
 
-    fn plan_again(&mut self, request: &Bytes) {
+    fn plan_again(&mut self, host: &mut dyn Host, request: &Bytes) {
         let mut args = Vec::new();
         if let Some(Ok(command)) = split_request(request, &mut args).map(|_| Command::of(&args)) {
-            self.route(command, Rule::of(command, &args), &args, request.clone());
+            self.route(host, command, Rule::of(command, &args), &args, request.clone());
         }
-        self.retry.take_if(|_| self.round.guarded.is_none());
+        self.retry.take_if(|retry| retry.request.is_none() && self.round.guarded.is_none());
     }
 
     fn take_requests(&mut self) {
@@ -84,7 +84,7 @@ impl Router {
     }
 
     /// Plans a request, and returns whether it ends the round. Returns `None` if it must wait for the next.
-    fn admit(&mut self, args: &[&[u8]], request: Bytes) -> Option<bool> {
+    fn admit(&mut self, host: &mut dyn Host, args: &[&[u8]], request: Bytes) -> Option<bool> {
         let command = Command::of(args);
         let rule = command.as_ref().map_or(Rule::Any, |command| Rule::of(command, args));
         let name = command.as_ref().map_or("", |command| command.name);
@@ -132,7 +132,7 @@ impl Router {
                         format!("ERR Can't execute '{name}': only {allowed} are allowed in this context");
                     self.reply(error(text));
                 }
-                _ => self.route(command, rule, args, request),
+                _ => self.route(host, command, rule, args, request),
             },
         }
         if self.caching.is_some() && !name.starts_with("client|") {
@@ -173,12 +173,21 @@ impl Router {
         (!is_served).then(|| error(format!("MOVED {slot} {}:{}", node.host, node.port)))
     }
 
-    fn route(&mut self, command: &Command, rule: Rule, args: &[&[u8]], request: Bytes) {
+    fn route(&mut self, host: &mut dyn Host, command: &Command, rule: Rule, args: &[&[u8]], request: Bytes) {
         if let Some(moved) = self.redirection(command, &rule) {
             if let Rule::Watch(_) = rule {
                 self.lose_watch();
             }
+            self.map_event.get_or_insert(MapEvent::Redirected);
             return self.reply(moved);
+        }
+        let needs_all_masters = match &rule {
+            Rule::Several(Scope::Keys, merge) => *merge != Merge::Choice,
+            // The stamp of a cursor covers the rest of a scan.
+            rule => *rule == Rule::Scan && args[1] == b"0",
+        };
+        if needs_all_masters && !self.check_map(host, &request) {
+            return;
         }
         let first = self.topology.layout.first;
         match rule {
@@ -187,7 +196,8 @@ impl Router {
                 self.add_job(Finish::Forward);
                 self.add_keyed_part(slot, request);
             }
-            Rule::CrossSlot => self.split(command.name, args),
+            Rule::CrossSlot | Rule::SplitWrite => self.split(command.name, args, request),
+            Rule::Reserved => self.reply(error(RESERVED)),
             Rule::Any => self.ask(self.home, request, Finish::Forward),
             Rule::Publish => self.ask(self.publishing_shard(), request, Finish::Forward),
             Rule::First if !self.is_proxy && command.name.starts_with("sentinel") => {
@@ -240,6 +250,9 @@ impl Router {
                 return self.add_slot_part(slot, Shape::Single, request);
             }
             "cluster" => {
+                if args.len() == 2 && (is(1, "slots") || is(1, "shards") || is(1, "nodes")) {
+                    self.map_event = Some(MapEvent::Read);
+                }
                 let reply = build(self.identity.is_resp3(), |reply| {
                     self.topology.describe(args[1], &args[2..], self.now_ms, reply);
                 });

@@ -118,7 +118,7 @@ impl Router {
     }
 
     /// Makes one request for each slot of a request's keys, if its command allows that.
-    pub(super) fn split(&mut self, name: &str, args: &[&[u8]]) {
+    pub(super) fn split(&mut self, name: &str, args: &[&[u8]], request: Bytes) {
         let words_per_key = match name {
             "mget" | "del" | "unlink" | "exists" | "touch" if self.is_proxy => 1,
             "mset" if self.is_proxy && args.len() % 2 == 1 => 2,
@@ -148,11 +148,38 @@ impl Router {
             parts[at].1.extend_from_slice(words);
             sources.push(at as u16);
         }
+        let is_write = matches!(name, "mset" | "del" | "unlink");
+        let is_checked = self.retry.as_ref().is_some_and(|retry| retry.is_checked);
+        if is_write && !is_checked && self.topology.layout.can_check_parts {
+            return self.check_parts(&parts, words_per_key, request);
+        }
         self.add_job(Finish::Merge(match name {
             "mget" => Merge::Interleaving(sources),
-            "mset" => Merge::First,
+            _ if is_write => Merge::Writes,
             _ => Merge::Sum,
         }));
-        parts.into_iter().for_each(|(slot, words)| self.add_keyed_part(slot, frames::request(&words)));
+        for (slot, mut words) in parts {
+            if is_checked && name == "mset" {
+                words.insert(0, b"SHARD");
+            }
+            self.add_keyed_part(slot, frames::request(&words));
+        }
+    }
+
+    /// Asks whether each part of a split write would be admitted.
+    fn check_parts(&mut self, parts: &[(u16, Vec<&[u8]>)], words_per_key: usize, request: Bytes) {
+        let mut sizes: BTreeMap<ShardId, usize> = BTreeMap::new();
+        for (slot, words) in parts {
+            let bytes: usize = words.iter().map(|word| word.len()).sum();
+            *sizes.entry(self.topology.shard_of(*slot)).or_default() += bytes;
+        }
+        self.round.request_bytes += request.len();
+        self.add_job(Finish::Checked(request));
+        for (slot, words) in parts {
+            let bytes = Decimal::new(sizes[&self.topology.shard_of(*slot)] as i64);
+            let mut check = Vec::from([&b"SHARD"[..], &b"CHECK"[..], &bytes[..], words[0]]);
+            check.extend(words[1..].iter().step_by(words_per_key));
+            self.add_slot_part(*slot, Shape::Single, frames::request(&check));
+        }
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_commands::Command;
 use quorate_resp::Reply;
 
-use super::{CROSS_SLOT, Router, Transaction, Watch};
+use super::{CROSS_SLOT, MapEvent, RESERVED, Router, Transaction, Watch};
 use crate::frames::{self, OK, build, error};
 use crate::lane::MULTI;
 use crate::round::{Finish, Shape};
@@ -42,7 +42,8 @@ impl Router {
             }
             ("multi", _) => return self.reply(error("ERR MULTI calls can not be nested")),
             ("watch", _) => return self.reply(error("ERR WATCH inside MULTI is not allowed")),
-            (_, Rule::CrossSlot) => return self.doom(error(CROSS_SLOT)),
+            (_, Rule::Reserved) => return self.doom(error(RESERVED)),
+            (_, Rule::CrossSlot | Rule::SplitWrite) => return self.doom(error(CROSS_SLOT)),
             (_, Rule::Slot(slot) | Rule::Blocking(slot)) => Some(*slot),
             (_, Rule::Any | Rule::Publish)
             | ("unwatch" | "wait" | "waitaof" | "script|load" | "client|caching", _) => None,
@@ -57,6 +58,7 @@ impl Router {
         // A transaction that has begun here is completed here, even if its slot's leader has changed.
         let is_settled = self.transaction.as_ref().is_some_and(|it| it.slot == slot);
         if !is_settled && let Some(moved) = self.redirection(command, rule) {
+            self.map_event.get_or_insert(MapEvent::Redirected);
             return self.doom(moved);
         }
         if let Some(transaction) = self.transaction.as_mut().filter(|it| !it.is_doomed) {

@@ -189,3 +189,22 @@ fn a_write_is_noticed_while_its_retry_waits_behind_the_routers_own_read() {
     world.stalled.clear();
     assert!(world.ask(1, "").contains("OK"));
 }
+
+#[test]
+fn a_shard_that_may_have_missed_a_password_admits_nobody() {
+    for old in ["old", ""] {
+        let mut world = World::new(true);
+        world.configure("requirepass", old);
+        world.operate(0, b"*4\r\n$6\r\nCONFIG\r\n$3\r\nSET\r\n$11\r\nrequirepass\r\n$3\r\nnew\r\n");
+        (1..3).for_each(|shard| world.doubt_users(shard));
+        world.set_leader(1, Some(1));
+        world.set_leader(0, Some(2));
+        world.check(1, "GET c; AUTH default old; AUTH new; GET c", "NOAUTH; WRONGPASS; OK; nil");
+        world.set_leader(0, None);
+        world.check(2, "AUTH default old", "");
+        world.now_ms += 7_000;
+        world.check(2, "", "TRYAGAIN");
+        world.share_with(2);
+        world.check(3, "HELLO 2 AUTH default old; AUTH new", "WRONGPASS; OK");
+    }
+}

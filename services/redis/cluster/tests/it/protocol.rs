@@ -93,3 +93,25 @@ fn messages_come_from_all_shards_and_notifications_from_the_node() {
     world.check(2, "SET b 1", "OK");
     world.check(1, "GET b; PING", "[message news x]; [message __keyevent@0__:set b]; ERR; [pong ]");
 }
+
+#[test]
+fn a_client_with_an_outdated_map_is_refused_until_it_reads_the_map_again() {
+    let mut world = World::new(false);
+    world.set_leader(1, Some(1));
+    world.check(1, "SET b 1; SET c 1", "OK; OK");
+    world.ask(1, "CLUSTER SLOTS");
+    world.check(2, "DBSIZE", "2");
+    world.set_leader(1, Some(2));
+    for request in ["DBSIZE", "KEYS *", "SCAN 0", "FLUSHALL", "FLUSHDB"] {
+        world.check(2, request, "CLUSTERDOWN");
+    }
+    world.check(3, "CLIENT SETINFO lib-name other; DBSIZE", "OK; 1");
+    world.ask(2, "CLUSTER SHARDS");
+    // The first connection may be that of another process.
+    world.check(1, "DBSIZE; DBSIZE", "CLUSTERDOWN; 1");
+    // The client follows a redirection, and the map that it has read becomes current again.
+    world.set_leader(1, Some(3));
+    world.check(1, "GET c", "MOVED 7365 fd00::3:6379");
+    world.set_leader(1, Some(2));
+    world.check(1, "DBSIZE", "CLUSTERDOWN");
+}

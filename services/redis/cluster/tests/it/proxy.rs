@@ -129,3 +129,41 @@ fn replies_that_wait_for_their_turn_are_bounded() {
     world.settle();
     assert!((1 << 20..3 << 20).contains(&world.routers[1].output_memory()));
 }
+
+#[test]
+fn a_split_write_is_refused_as_a_whole() {
+    let mut world = World::new(true);
+    world.check(1, "MSET a 1 b 1 c 1", "OK");
+    world.everywhere(&["ACL", "SETUSER", "narrow", "on", "nopass", "~a", "~b", "+mset", "+del", "+unlink"]);
+    world.check(2, "AUTH narrow x; MSET a 2 c 2; DEL a c; UNLINK c b", "OK; NOPERM; NOPERM; NOPERM");
+    world.check(2, "SHARD MSET a 2; SHARD CHECK 1 mset a; MSET a 1 b 1", "NOPERM; NOPERM; OK");
+    world.configure("maxmemory", "9000000");
+    world.check(1, "SETRANGE c 9000000 x; MSET a 3 c 3; DEL c x", "9000001; OOM; 1");
+    world.set_leader(1, None);
+    world.now_ms += 7_000;
+    world.check(1, "MSET a 4 c 4; DEL b c; MGET a b", "MASTERDOWN; MASTERDOWN; [1 1]");
+}
+
+#[test]
+fn a_part_that_fills_its_shard_does_not_stop_the_next() {
+    let mut world = World::new(true);
+    world.configure("maxmemory", "9000000");
+    world.check(1, "SETRANGE b 8900000 x", "8900001");
+    // These keys have different slots of the same shard as `b`.
+    let mut request = Vec::new();
+    quorate_resp::encode_request(&["MSET", "f", &"x".repeat(200_000), "s", "1"], &mut request);
+    world.routers[1].input().extend_from_slice(&request);
+    world.check(1, "EXISTS f s; SET s 2", "OK; 2; OOM");
+}
+
+#[test]
+fn a_split_write_that_fails_after_its_check_says_so() {
+    let mut world = World::new(true);
+    world.check(1, "PING", "PONG");
+    world.stalled.insert(0);
+    world.check(1, "MSET b 1 c 1", "");
+    world.set_leader(1, None);
+    world.now_ms += 7_000;
+    world.stalled.clear();
+    world.check(1, "MGET b", "UNCERTAIN; [1]");
+}

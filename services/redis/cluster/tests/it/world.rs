@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use quorate_cache::Request;
 use quorate_commands::shard_steps::{ShardReply, ShardStep};
-use quorate_commands::{Conditions, Engine, Origin, Response, new_session};
+use quorate_commands::{Conditions, Engine, Origin, Response, ShardRole, new_session};
 use quorate_protocol::Random;
-use quorate_redis_cluster::{Host, Layout, Node, Router, Shard, ShardId, Status, Topology};
+use quorate_redis_cluster::{Host, Layout, MapId, Node, Readers, Router, Shard, ShardId, Status, Topology};
 use quorate_resp::{Frame, encode_request};
 use quorate_table::{SlotSet, Table};
 
@@ -29,6 +29,7 @@ struct Network<'a> {
     client: usize,
     layout: &'a Layout,
     replicas: &'a mut [Replica],
+    readers: &'a mut Readers,
 }
 
 impl Host for Network<'_> {
@@ -41,6 +42,14 @@ impl Host for Network<'_> {
     }
 
     fn share(&mut self) {}
+
+    fn map(&mut self, program: u64) -> Option<MapId> {
+        self.readers.get(program)
+    }
+
+    fn set_map(&mut self, program: u64, map: MapId) {
+        self.readers.set(program, map);
+    }
 }
 
 pub struct World {
@@ -53,6 +62,7 @@ pub struct World {
     pub random: Random,
     pub now_ms: u64,
     replicas: Vec<Replica>,
+    readers: Readers,
     version: u64,
     topology: Arc<Topology>,
 }
@@ -63,6 +73,7 @@ impl World {
         let layout = Layout {
             member: 1,
             is_sharded: true,
+            can_check_parts: true,
             shards: (0..3)
                 .map(|id| Shard { id, leader: Some(u64::from(id) + 1), replicas: vec![1, 2, 3] })
                 .collect(),
@@ -93,6 +104,7 @@ impl World {
             random: Random::new(1),
             now_ms: 0,
             replicas: (0..3).map(replica).collect(),
+            readers: Readers::default(),
             version: 1,
             topology,
         };
@@ -120,7 +132,18 @@ impl World {
         (0..3).for_each(|shard| assert_eq!(self.operate(shard, &request), b"+OK\r\n"));
     }
 
-    fn operate(&mut self, shard: usize, request: &[u8]) -> Vec<u8> {
+    /// Makes a shard one that has not compared its users with those of the first.
+    pub fn doubt_users(&mut self, shard: usize) {
+        self.replicas[shard].engine.set_shard_role(ShardRole { cache_bytes: 0, is_further: true });
+    }
+
+    pub fn share_with(&mut self, shard: usize) {
+        let ShardReply::Inventory(inventory) = self.take_step(shard, &ShardStep::Inventory) else { panic!() };
+        let ShardReply::Update(update) = self.take_step(0, &ShardStep::Compare(inventory)) else { panic!() };
+        self.take_step(shard, &ShardStep::Adopt(update));
+    }
+
+    pub fn operate(&mut self, shard: usize, request: &[u8]) -> Vec<u8> {
         let conditions = self.conditions();
         self.replicas[shard].engine.run(OPERATOR, request, 0, conditions).unwrap();
         self.commit(shard)
@@ -200,7 +223,12 @@ impl World {
     pub fn step(&mut self) -> bool {
         let mut is_busy = false;
         for (client, router) in self.routers.iter_mut().enumerate() {
-            let mut network = Network { client, layout: &self.layout, replicas: &mut self.replicas };
+            let mut network = Network {
+                client,
+                layout: &self.layout,
+                replicas: &mut self.replicas,
+                readers: &mut self.readers,
+            };
             let status = router.poll(&mut network, self.now_ms);
             is_busy |= status == Status::Busy;
             self.closed.extend((status == Status::Closed).then_some(client));

@@ -204,10 +204,18 @@ impl Engine {
         Ok(())
     }
 
+    /// Checks the size of a request that adds data.
+    pub(crate) fn check_size(&self, bytes: usize) -> Result {
+        if bytes as u64 > self.db.conditions.memory_limit.min(MAX_REQUEST_BYTES) {
+            return Err("OOM the request is larger than the --memory of this cache, or than 1 GiB".into());
+        }
+        Ok(())
+    }
+
     /// Checks that there is room for a request, or for a transaction, of this size.
     fn admit(&mut self, flags: u32, bytes: usize, is_queued: bool) -> Result {
-        if flags & DENY_OOM != 0 && bytes as u64 > self.db.conditions.memory_limit.min(MAX_REQUEST_BYTES) {
-            return Err("OOM the request is larger than the --memory of this cache, or than 1 GiB".into());
+        if flags & DENY_OOM != 0 {
+            self.check_size(bytes)?;
         }
         if !is_queued {
             self.db.spend_bytes(bytes)?;
@@ -256,7 +264,8 @@ impl Engine {
             }
             self.track_keys(client, command, args);
             self.feed_monitors(client, command, args);
-            self.db.counters.commands += u64::from(command.name != "shard|step");
+            self.db.counters.commands +=
+                u64::from(!matches!(command.name, "shard|step" | "shard|check" | "shard|mset"));
             if command.has(READ) {
                 self.db.counters.misses += lookups[0];
                 self.db.counters.hits += lookups[1];

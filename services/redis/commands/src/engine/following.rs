@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_resp::split_request;
 
-use super::{ANSWER_BYTES, Engine};
+use super::{ANSWER_BYTES, Engine, needs_login};
 use crate::command::flags::{BLOCKING, MAY_WRITE, READ, WRITE};
 use crate::command::{Args, Command, Handler};
 use crate::contract::{Answer, Conditions, LocalCall, Response};
@@ -59,7 +59,9 @@ impl Engine {
     ) -> Option<Answer> {
         let session = Bytes::copy_from_slice(call.session);
         let mut client = Client::restore(call.client, session, conditions.monotonic_ms).ok()?;
-        self.users.log_in_without_password(&mut client.profile);
+        if self.may_log_in_locally() {
+            self.users.log_in_without_password(&mut client.profile);
+        }
         if self.needs_leader(&client) || call.has_leader && !self.users.is_logged_in(&client.profile) {
             return None;
         }
@@ -93,6 +95,11 @@ impl Engine {
         if reads == Reads::Linearizable || self.needs_leader(client) { Reads::Linearizable } else { reads }
     }
 
+    /// A follower's users may be outdated. Only the operator can accept that, and not a client by `READONLY`.
+    fn may_log_in_locally(&self) -> bool {
+        self.settings.reads == Reads::Any
+    }
+
     fn needs_leader(&self, client: &Client) -> bool {
         self.settings.durability == Durability::None
             || client.profile.origin.is_operator
@@ -110,6 +117,7 @@ impl Engine {
         is_within: &mut dyn FnMut(u64) -> bool,
     ) -> bool {
         match (resolve(args), self.reads_of(client)) {
+            _ if !self.may_log_in_locally() && needs_login(client, args) => false,
             (Ok(command), _)
                 if command.name == "dbsize" && self.is_shard() && !self.db.table.has_census() =>
             {

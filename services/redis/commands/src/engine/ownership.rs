@@ -134,6 +134,14 @@ fn is_partial(shard: &Ownership, command: &Command, args: Args) -> bool {
     !is_local && shard.served.count() < usize::from(SLOT_COUNT)
 }
 
+/// Returns true if a request would make a shard check a password, or decide that none is needed.
+pub(super) fn needs_login(client: &Client, args: Args) -> bool {
+    let logs_in = is(args[0], "auth")
+        || is(args[0], "reset")
+        || is(args[0], "hello") && args.iter().any(|word| is(word, "auth"));
+    !client.profile.origin.is_operator && (client.profile.user.is_none() || logs_in)
+}
+
 fn is_queued(client: &Client, command: &Command) -> bool {
     client.profile.is_in_transaction && !command.has(NOT_QUEUED)
 }
@@ -155,6 +163,12 @@ impl Engine {
         self.shard_role.is_further
             && self.users.all().is_empty()
             && Client::restore(0, session.clone(), 0).is_ok_and(|client| !client.profile.origin.is_internal())
+    }
+
+    /// Returns false for a leader that may have missed a change of the users, because its shard had no leader
+    /// then. It declines logins until it has compared its users with those of the first shard.
+    pub(super) fn has_current_users(&self) -> bool {
+        !self.shard_role.is_further || self.sharding.adopted.is_some()
     }
 
     /// Returns true if a request must go to another shard, or be repeated later.

@@ -7,9 +7,11 @@
 //! | `READY` | answers 1 once the shard has been assigned its slots |
 //! | `PROGRESS` | at the first shard, says why resharding is stalled |
 //! | `SERVES count [first last]…` | is declined unless it has so many slots, and these. Needs no right |
+//! | `CHECK`, `MSET` | check and execute a part of a [split] write, with that write's rights. Since level 8 |
 
 mod migration;
 mod shared;
+mod split;
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -21,8 +23,8 @@ use quorate_table::{Ownership, SLOT_COUNT, SlotSet};
 
 use super::transfer::check_operator;
 use crate::args::integer;
-use crate::command::flags::{ADMIN, MAY_WRITE, NO_AUTH, NO_SCRIPT, REPEATABLE};
-use crate::command::{Args, Command, container, server};
+use crate::command::flags::{ADMIN, MAY_WRITE, NO_AUTH, NO_SCRIPT, NO_TOUCH, REPEATABLE, WRITE};
+use crate::command::{Args, Command, Keys, container, server};
 use crate::engine::Engine;
 use crate::error::Result;
 use crate::registry::help;
@@ -31,12 +33,19 @@ use crate::shard_steps::{ShardReply, ShardStep};
 
 pub(super) static COMMANDS: &[Command] = &[container("shard", SUBCOMMANDS)];
 
+const PART: u32 = ADMIN | NO_AUTH | NO_SCRIPT | NO_TOUCH;
+
 static SUBCOMMANDS: &[Command] = &[
     server("shard|step", 3, ADMIN | NO_SCRIPT | MAY_WRITE, step),
     server("shard|enable", 2, ADMIN | NO_SCRIPT | MAY_WRITE | REPEATABLE, enable),
     server("shard|ready", 2, ADMIN | NO_SCRIPT | REPEATABLE, ready),
     server("shard|progress", 2, ADMIN | NO_SCRIPT | REPEATABLE, progress),
     server("shard|serves", -3, NO_AUTH | NO_SCRIPT | REPEATABLE, serves),
+    Command {
+        keys: Keys::Range(4, -1, 1),
+        ..server("shard|check", -5, PART | MAY_WRITE | REPEATABLE, split::check)
+    },
+    Command { keys: Keys::Range(2, -1, 2), ..server("shard|mset", -4, PART | WRITE, split::mset) },
     help("shard|help"),
 ];
 

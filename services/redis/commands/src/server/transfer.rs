@@ -9,6 +9,8 @@
 //! | `FINISH attempt number bytes` | the same for the last batch, which is the hidden database |
 //! | `OPEN attempt condition` | empties a cache that is `new`, `empty` or `any`, and begins the import mode |
 //! | `HOLD`, `RUN`, `CLOSE` | like `PIECE`, `APPLY` and `FINISH`, for an import's batches of requests |
+//! | `FOLLOWING source`, `SWITCH source seconds` | the two sides of a [switch](crate::switch) |
+//! | `RETURN db command key…` | undoes [pops](crate::Pops), even in a full cache. Since level 8 |
 //!
 //! Users and the policy of eviction come last, so until then nobody gets in and nothing is evicted. The
 //! progress is in the hidden database: a step can be repeated at any leader, and a new attempt ends the old.
@@ -21,13 +23,13 @@ use quorate_protocol::codec::Writer;
 use quorate_resp::{Reply, parse_integer};
 use quorate_table::{BatchReader, DATABASES, Edit, Mutation, OWNERSHIP_KEY, SYSTEM, Type, Value};
 
-use crate::args::is;
-use crate::command::flags::{ADMIN, MAY_WRITE, NO_SCRIPT, READ, WRITE};
-use crate::command::{Args, Command, container, server};
+use crate::args::{database, integer32, is};
+use crate::command::flags::{ADMIN, MAY_WRITE, NO_SCRIPT, READ, REPEATABLE, WRITE};
+use crate::command::{Args, Command, Keys, container, server};
 use crate::database::{Database, system_hash};
 use crate::engine::{Engine, NOT_SERVED};
 use crate::error::{Error, Result, SYNTAX};
-use crate::registry::help;
+use crate::registry::{help, resolve};
 use crate::session::Client;
 use crate::users::DEFAULT_USER;
 
@@ -45,6 +47,9 @@ static SUBCOMMANDS: &[Command] = &[
     server("transfer|hold", 5, FLAGS, import::step),
     server("transfer|run", 5, FLAGS, import::step),
     server("transfer|close", 5, FLAGS, import::step),
+    server("transfer|following", 3, ADMIN | NO_SCRIPT | REPEATABLE, import::following),
+    server("transfer|switch", 4, ADMIN | NO_SCRIPT | REPEATABLE, import::switch),
+    Command { keys: Keys::Range(4, 4, 1), ..server("transfer|return", -6, FLAGS, return_elements) },
     help("transfer|help"),
 ];
 
@@ -106,7 +111,7 @@ pub(super) fn check_operator(client: &Client) -> Result {
 }
 
 /// Makes the reply wait for a commit under every durability, by a dummy write to the hidden database.
-fn await_commit(db: &mut Database) {
+pub(crate) fn await_commit(db: &mut Database) {
     db.write_in(SYSTEM, b"barrier", Edit::Create(Type::String));
     db.write_in(SYSTEM, b"barrier", Edit::Delete);
 }
@@ -116,6 +121,18 @@ fn barrier(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply)
     await_commit(&mut engine.db);
     reply.ok();
     Ok(())
+}
+
+fn return_elements(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    check_operator(client)?;
+    if !matches!(args[3], b"LPUSH" | b"RPUSH" | b"SADD" | b"ZADD") {
+        return Err(SYNTAX);
+    }
+    let command = resolve(&args[3..])?;
+    let selected = core::mem::replace(&mut client.profile.db, database(integer32(args[2])?)?);
+    let outcome = engine.invoke(client, command, &args[3..], reply);
+    client.profile.db = selected;
+    outcome
 }
 
 fn begin(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_protocol::codec::{Encode, Writer};
 use quorate_resp::encode_request;
+use sha2::{Digest, Sha256};
 
 use super::{Bookmark, Change, Client, NO_USER_ID, Profile};
 use crate::channels::Topic;
@@ -59,6 +60,14 @@ impl Identity {
     /// Returns true if the client logged in during a script, so that only that shard accepts the login.
     pub fn is_provisional(&self) -> bool {
         self.profile.user.as_ref().is_some_and(|login| login.id == NO_USER_ID)
+    }
+
+    /// Returns a hash of the client's IP address and library, which is the same on all members.
+    pub fn program(&self) -> u64 {
+        let address = &self.profile.origin.address;
+        let host = address.rsplit_once(':').map_or(&address[..], |(host, _)| host);
+        let digest = Sha256::new().chain_update(host).chain_update(" ").chain_update(&self.profile.library);
+        digest.finalize()[..8].iter().fold(0, |hash, byte| hash << 8 | u64::from(*byte))
     }
 
     pub fn is_resp3(&self) -> bool {

@@ -88,7 +88,8 @@ fn readonly_applies_to_one_connection_and_only_the_operator_chooses_for_all() {
     assert!(driver.ask(client, "CONFIG SET reads any").contains("quorate cache set"));
     assert!(driver.ask(OPERATOR, "CONFIG SET reads bounded=-1").contains("bounded=MS"));
     assert_eq!(offer(&mut driver, false, "PING"), "");
-    assert_eq!(offer(&mut driver, false, "READONLY; GET a; READWRITE; GET a"), "+OK $-1 +OK");
+    // A password may have been set since this replica was cut off.
+    assert_eq!(offer(&mut driver, false, "READONLY; GET a"), "");
     assert_eq!(offer(&mut configured("durability none reads any requirepass ''"), false, "GET a"), "");
 }
 

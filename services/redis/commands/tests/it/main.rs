@@ -19,6 +19,7 @@ mod libraries;
 mod manual;
 mod memcached;
 mod observers;
+mod pops;
 mod pressure;
 mod pubsub;
 mod scenario;

@@ -78,6 +78,13 @@ pub enum Message {
         group: GroupId,
         text: String,
     },
+    /// The [maps](quorate_redis_cluster::Readers) that programs have read: at the sender just now, or else
+    /// as far as it knows when the link opens. It needs level 8.
+    MapsRead {
+        group: GroupId,
+        maps: Vec<(u64, u64)>,
+        is_new: bool,
+    },
 }
 
 layout!(enum Message "message of a cache's link" {
@@ -95,6 +102,7 @@ layout!(enum Message "message of a cache's link" {
     11 => Acknowledge { bytes },
     12 => UnmetSettings { group, text },
     70 => Stall { group, text },
+    80 => MapsRead { group, maps, is_new },
 });
 
 impl Message {
@@ -112,6 +120,7 @@ impl Message {
             | Message::Congestion { .. }
             | Message::Acknowledge { .. }
             | Message::Stall { .. }
+            | Message::MapsRead { .. }
             | Message::UnmetSettings { .. }
             | Message::Health(_) => None,
         }
@@ -172,5 +181,11 @@ mod tests {
                 },
             ],
         );
+    }
+
+    #[test]
+    fn the_encodings_are_those_of_level_8() {
+        let message = Message::MapsRead { group: 1, maps: vec![(2, 3)], is_new: true };
+        check("tests/encodings/link-level-8.txt", &Form::of(variant), [message]);
     }
 }

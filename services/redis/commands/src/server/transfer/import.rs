@@ -11,7 +11,7 @@ use quorate_resp::{Reply, parse_integer, split_request};
 use quorate_table::{DATABASES, Edit, SYSTEM};
 
 use super::{ATTEMPT, MALFORMED, PIECES, STEP, check_not_restoring, check_operator, pieces, store_piece};
-use crate::args::is;
+use crate::args::{integer, is};
 use crate::command::Args;
 use crate::database::{IMPORT, IS_OPEN};
 use crate::engine::Engine;
@@ -72,6 +72,27 @@ pub(super) fn step(engine: &mut Engine, client: &mut Client, args: Args, reply: 
     }
     engine.read_system();
     outcome.map(|()| reply.ok())
+}
+
+/// Answers the quiet period after which the follower must end, or 0.
+pub(super) fn following(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    check_operator(client)?;
+    reply.integer(engine.switch.follow(args[2], engine.db.conditions.monotonic_ms).unwrap_or(0));
+    Ok(())
+}
+
+/// Answers the source that is followed, which is empty if there is none, or `OK` if no import is open.
+pub(super) fn switch(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    check_operator(client)?;
+    if engine.db.is_importing {
+        let now_ms = engine.db.conditions.monotonic_ms;
+        reply.bulk(engine.switch.request(args[2], integer(args[3])?, now_ms).unwrap_or_default());
+    } else {
+        // The end of the import may not be committed yet.
+        engine.sharding.awaits_commit = true;
+        reply.ok();
+    }
+    Ok(())
 }
 
 /// Executes a batch. The error of a request is preceded by `REFUSED` and its offset in the batch.

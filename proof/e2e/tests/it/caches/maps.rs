@@ -1,0 +1,66 @@
+//! Cluster clients whose map of slots is outdated.
+
+use std::collections::BTreeSet;
+
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_resp::Frame;
+
+use super::client::{Redis, retry};
+use super::{setup, start};
+
+/// Returns the members that are masters in the map of member `at`.
+fn masters(cluster: &Cluster, at: usize, library: &str) -> BTreeSet<usize> {
+    let mut redis = connect(cluster, at, library);
+    redis.send("CLUSTER SLOTS").expect("sent");
+    let Ok(Frame::Array(ranges)) = redis.receive_frame() else { panic!("no map") };
+    let member = |range: &Frame| {
+        let Frame::Array(range) = range else { return None };
+        let Frame::Array(master) = &range[2] else { return None };
+        (0..3).find(|at| master[1] == Frame::Integer(cluster.cache_port(*at).into()))
+    };
+    ranges.iter().map(|range| member(range).expect("a member")).collect()
+}
+
+fn connect(cluster: &Cluster, at: usize, library: &str) -> Redis {
+    retry(cluster, at, "PING");
+    let mut redis = Redis::at(cluster, at);
+    assert_eq!(redis.call(&format!("CLIENT SETINFO lib-name {library}")), "OK");
+    redis
+}
+
+/// Adds up `DBSIZE` over the masters, or returns the first error.
+fn count(cluster: &Cluster, masters: &BTreeSet<usize>, library: &str) -> Result<usize, String> {
+    let replies = masters.iter().map(|at| connect(cluster, *at, library).call("DBSIZE"));
+    replies.map(|reply| reply.parse::<usize>().map_err(|_| reply)).sum()
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_map_from_a_rolling_restart_misses_no_shard() {
+        let mut cluster = start(setup(3).at_highest_level(), "--shards 3");
+        // One key for each shard. The other members redirect it.
+        let write = |cluster: &Cluster, key| {
+            (0..3).any(|at| Redis::at(cluster, at).call(&format!("SET {key} 1")) == "OK")
+        };
+        for key in ["a", "b", "c"] {
+            wait_until!(write(&cluster, key), TIMEOUT, "no member takes {key}");
+        }
+        let mut outdated = BTreeSet::new();
+        for at in 0..3 {
+            cluster.stop(at);
+            if at == 0 {
+                wait_until!(!masters(&cluster, 1, "idle").contains(&0), TIMEOUT, "m0 stays a master");
+                outdated = masters(&cluster, 1, "idle");
+            }
+            cluster.restart(at);
+            let is_even = || (0..3).all(|at| masters(&cluster, at, "other").len() == 3);
+            wait_until!(is_even(), TIMEOUT, "m{at} leads no shard again");
+        }
+        let counted = count(&cluster, &outdated, "idle");
+        assert!(counted.as_ref().is_err_and(|why| why.starts_with("-CLUSTERDOWN")), "{counted:?}");
+        assert!(connect(&cluster, 1, "idle").call("FLUSHALL").starts_with("-CLUSTERDOWN"));
+        assert_eq!(count(&cluster, &masters(&cluster, 2, "idle"), "idle"), Ok(3));
+    }
+}

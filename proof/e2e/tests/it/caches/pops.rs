@@ -1,0 +1,51 @@
+//! Workers that are closed before they have got the jobs that they have popped.
+
+use std::io::Write;
+use std::net::Shutdown;
+
+use quorate_harness::{TIMEOUT, wait_until};
+
+use super::client::{Redis, retry};
+use super::{setup, start};
+
+const MODES: [&str; 2] = ["--durability none", "--durability none --shards 2 --proxy"];
+
+/// More than the sockets between a member and its client hold.
+const LARGE_BYTES: usize = 16 << 20;
+
+#[test]
+fn a_half_closed_worker_that_goes_away_leaves_its_job() {
+    for flags in MODES {
+        let cluster = start(setup(1).at_highest_level(), flags);
+        retry(&cluster, 0, &format!("SETRANGE {{q}}page {LARGE_BYTES} x"));
+        retry(&cluster, 0, &format!("RPUSH {{q}}jobs {} next", "j".repeat(LARGE_BYTES)));
+        let mut worker = Redis::at(&cluster, 0);
+        worker.send("LPOP {q}jobs").expect("sent");
+        worker.socket.shutdown(Shutdown::Write).expect("half closed");
+        worker.socket.peek(&mut [0]).expect("the start of the reply");
+        assert_eq!(retry(&cluster, 0, "LLEN {q}jobs"), "1");
+        // The cache is full by the time that the job comes back.
+        retry(&cluster, 0, "CONFIG SET maxmemory 10mb");
+        drop(worker);
+        wait_until!(retry(&cluster, 0, "LLEN {q}jobs") == "2", TIMEOUT, "the job is lost ({flags})");
+        assert_eq!(retry(&cluster, 0, "LPOP {q}jobs").len(), LARGE_BYTES);
+    }
+}
+
+#[test]
+fn a_worker_that_is_closed_for_its_buffers_leaves_its_job() {
+    for flags in MODES {
+        let cluster = start(setup(1).at_highest_level(), flags);
+        retry(&cluster, 0, &format!("RPUSH jobs {} next", "j".repeat(LARGE_BYTES)));
+        let mut worker = Redis::at(&cluster, 0);
+        worker.send("BLPOP jobs 0").expect("sent");
+        worker.socket.peek(&mut [0]).expect("the start of the reply");
+        // It sends without reading, until its buffers exceed every budget.
+        let mebibyte = vec![b'x'; 1 << 20];
+        worker.socket.write_all(b"*2\r\n$4\r\nECHO\r\n$500000000\r\n").expect("sent");
+        let is_closed = (0..450).any(|_| worker.socket.write_all(&mebibyte).is_err());
+        assert!(is_closed || worker.receive().is_err(), "the worker stays ({flags})");
+        wait_until!(retry(&cluster, 0, "LLEN jobs") == "2", TIMEOUT, "the job is lost ({flags})");
+        assert_eq!(retry(&cluster, 0, "LPOP jobs").len(), LARGE_BYTES);
+    }
+}

@@ -1,0 +1,219 @@
+//! The pops whose replies a connection has not written yet, so that they can be undone if it never does.
+//!
+//! A reply that has been written only in part counts as unwritten, since no client can parse it. A pop within
+//! a transaction or script is not undone, because that would leave the rest of it without the pop.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_resp::{Decimal, Frame, encode_request, parse_integer, split_request};
+use quorate_table::Db;
+
+use crate::args::{is, keyword};
+use crate::session::Client;
+
+/// A request gives back no further pop once it has so many words or bytes.
+const RETURN_WORDS: usize = 10_000;
+const RETURN_BYTES: usize = 1 << 20;
+
+/// The command that undoes a pop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Inverse {
+    PushLeft,
+    PushRight,
+    AddToSet,
+    AddToSortedSet,
+}
+
+impl Inverse {
+    /// Returns the inverse of a request, and its key unless the reply begins with that.
+    fn of<'a>(args: &[&'a [u8]]) -> Option<(Inverse, Option<&'a [u8]>)> {
+        // Most requests end here.
+        if !args[0].windows(3).any(|letters| letters.eq_ignore_ascii_case(b"pop")) {
+            return None;
+        }
+        let of_list = |count_at: usize| {
+            let count = usize::try_from(parse_integer(args.get(count_at)?)?).ok()?;
+            let end = args.get(count.checked_add(count_at + 1)?)?;
+            Some(if is(end, "left") { Inverse::PushLeft } else { Inverse::PushRight })
+        };
+        let key = args.get(1).copied();
+        Some(match &*keyword(args[0]) {
+            b"lpop" => (Inverse::PushLeft, key),
+            b"rpop" => (Inverse::PushRight, key),
+            b"spop" => (Inverse::AddToSet, key),
+            b"zpopmin" | b"zpopmax" => (Inverse::AddToSortedSet, key),
+            b"blpop" => (Inverse::PushLeft, None),
+            b"brpop" => (Inverse::PushRight, None),
+            b"lmpop" => (of_list(1)?, None),
+            b"blmpop" => (of_list(2)?, None),
+            b"bzpopmin" | b"bzpopmax" | b"zmpop" | b"bzmpop" => (Inverse::AddToSortedSet, None),
+            _ => return None,
+        })
+    }
+}
+
+/// Returns true if one of these requests pops.
+pub fn has_pop(requests: &[u8]) -> bool {
+    has_request(requests, |args| Inverse::of(args).is_some())
+}
+
+fn has_request(mut requests: &[u8], is_wanted: impl Fn(&[&[u8]]) -> bool) -> bool {
+    let mut args = Vec::new();
+    while let Some(rest) = split_request(requests, &mut args) {
+        if is_wanted(&args) {
+            return true;
+        }
+        requests = rest;
+    }
+    false
+}
+
+#[derive(Debug)]
+struct Pop {
+    /// The position in the connection's output at which the reply ends.
+    end: u64,
+    db: Db,
+    inverse: Inverse,
+    key: Option<Vec<u8>>,
+    reply: Bytes,
+}
+
+impl Pop {
+    /// Returns the key, and the further arguments of the inverse.
+    fn into_arguments(self) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
+        let mut words = Vec::new();
+        flatten(Frame::parse(&self.reply).ok()??.0, &mut words);
+        // The last element must be pushed first. This also puts each score before its member.
+        words.reverse();
+        let key = self.key.or_else(|| words.pop())?;
+        (!words.is_empty()).then_some((key, words))
+    }
+}
+
+fn flatten(frame: Frame, words: &mut Vec<Vec<u8>>) {
+    match frame {
+        Frame::Bulk(word) | Frame::Double(word) => words.push(word),
+        Frame::Array(items) | Frame::Set(items) => items.into_iter().for_each(|item| flatten(item, words)),
+        _ => {}
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Pops {
+    unwritten: VecDeque<Pop>,
+    key_bytes: usize,
+    written: u64,
+}
+
+impl Pops {
+    /// Notes the reply to a request, if that pops. `ahead` is the size of the unwritten output before it.
+    pub fn note(&mut self, db: Db, args: &[&[u8]], reply: &Bytes, ahead: usize) {
+        let is_empty =
+            matches!(reply[..], [] | [b'+' | b'-' | b'_', ..] | [_, b'-', ..] | [b'*' | b'~', b'0', ..]);
+        if let Some((inverse, key)) = Inverse::of(args).filter(|_| !is_empty) {
+            let end = self.written + (ahead + reply.len()) as u64;
+            self.key_bytes += key.map_or(0, <[u8]>::len);
+            self.unwritten.push_back(Pop { end, db, inverse, key: key.map(Vec::from), reply: reply.clone() });
+        }
+    }
+
+    /// Like [`note`](Self::note), for the answer to a call. `session` is the encoded session before it.
+    pub fn note_answer(&mut self, session: &[u8], mut requests: &[u8], replies: &Bytes, ahead: usize) {
+        if replies.is_empty() || !has_pop(requests) {
+            return;
+        }
+        let Ok(client) = Client::restore(0, Bytes::copy_from_slice(session), 0) else { return };
+        // An open transaction may change the database, or the pairing, at its `EXEC`.
+        if has_request(client.queued(), |args| is(args[0], "select") || breaks_pairing(args)) {
+            return;
+        }
+        let mut args = Vec::new();
+        let mut db = client.profile.db;
+        let mut start = 0;
+        let has_replies = !client.profile.is_muted && !client.profile.skips_next_reply;
+        while has_replies && let Some(rest) = split_request(requests, &mut args) {
+            let len = match rest {
+                [] => Some(replies.len() - start),
+                _ => Frame::parse(&replies[start..]).ok().flatten().map(|(_, len)| len),
+            };
+            let Some(len) = len.filter(|_| !breaks_pairing(&args)) else { return };
+            let reply = replies.slice(start..start + len);
+            if is(args[0], "select") && !reply.starts_with(b"-") {
+                let number = args.get(1).and_then(|word| Db::try_from(parse_integer(word)?).ok());
+                let Some(number) = number.filter(|_| reply.starts_with(b"+OK")) else { return };
+                db = number;
+            } else if is(args[0], "reset") && reply.starts_with(b"+") {
+                db = 0;
+            }
+            self.note(db, &args, &reply, ahead + start);
+            start += len;
+            requests = rest;
+        }
+    }
+
+    pub fn on_written(&mut self, count: usize) {
+        self.written += count as u64;
+        while let Some(pop) = self.unwritten.pop_front_if(|pop| pop.end <= self.written) {
+            self.key_bytes -= pop.key.map_or(0, |key| key.len());
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.unwritten.is_empty()
+    }
+
+    /// Does not include the replies, which are those of the output.
+    pub fn memory(&self) -> usize {
+        self.unwritten.len() * size_of::<Pop>() + self.key_bytes
+    }
+
+    /// Returns the requests with which an operator undoes the pops. They must be executed in this order.
+    pub fn into_returns(self) -> Vec<Bytes> {
+        let mut batches: BTreeMap<_, Vec<(usize, Vec<Vec<u8>>)>> = BTreeMap::new();
+        for pop in self.unwritten.into_iter().rev() {
+            let target = (pop.db, pop.inverse);
+            let size = pop.reply.len();
+            let Some((key, words)) = pop.into_arguments() else { continue };
+            let batches = batches.entry((target, key)).or_default();
+            match batches.last_mut().filter(|(bytes, all)| *bytes < RETURN_BYTES && all.len() < RETURN_WORDS)
+            {
+                Some((bytes, all)) => {
+                    *bytes += size;
+                    all.extend(words);
+                }
+                None => batches.push((size, words)),
+            }
+        }
+        let mut requests = Vec::new();
+        for (((db, inverse), key), batches) in batches {
+            requests.extend(batches.into_iter().map(|(_, words)| encode_return(db, inverse, &key, &words)));
+        }
+        requests
+    }
+}
+
+/// Returns true for a request that may not have exactly one reply, or that changes which requests have one.
+fn breaks_pairing(args: &[&[u8]]) -> bool {
+    keyword(args[0]).ends_with(b"subscribe")
+        || is(args[0], "monitor")
+        || is(args[0], "client") && args.get(1).is_some_and(|word| is(word, "reply"))
+}
+
+fn encode_return(db: Db, inverse: Inverse, key: &[u8], words: &[Vec<u8>]) -> Bytes {
+    let db = Decimal::new(db.into());
+    let name = match inverse {
+        Inverse::PushLeft => "LPUSH",
+        Inverse::PushRight => "RPUSH",
+        Inverse::AddToSet => "SADD",
+        Inverse::AddToSortedSet => "ZADD",
+    };
+    let mut args = Vec::from([&b"TRANSFER"[..], &b"RETURN"[..], &db[..], name.as_bytes(), key]);
+    // A member that has been added again keeps its newer score.
+    args.extend((inverse == Inverse::AddToSortedSet).then_some(&b"NX"[..]));
+    args.extend(words.iter().map(Vec::as_slice));
+    let mut request = Vec::new();
+    encode_request(&args, &mut request);
+    request.into()
+}
