@@ -158,6 +158,12 @@ impl<D: Disk> Blocks<D> {
         self.has_unloaded.load(Ordering::Acquire) || self.index().is_incomplete()
     }
 
+    /// Returns true if a read error hides packs or slots, which [`Blocks::load`] would try again. Never waits
+    /// for the disk.
+    pub fn has_unread(&self) -> bool {
+        (self.is_loaded() && self.has_unloaded.load(Ordering::Acquire)) || self.index().has_unread()
+    }
+
     /// Returns the number of blocks that are [in doubt](crate#nothing-is-freed-on-a-guess). Never
     /// waits for the disk.
     pub fn doubts(&self) -> u64 {

@@ -13,6 +13,7 @@
 //! | `checkpoint` | writes a new file and manifest |
 //! | `restore` | takes over the manifest at a start, for the packs that it still describes |
 //! | `repair` | rebuilds damaged pages |
+//! | `unread` | remembers the slots that could not be read |
 //!
 //! The packs are the truth, and both files can be deleted while the store is closed. A general storage
 //! engine would need a second sync for each write, or a log. An LSM tree would write less than the single
@@ -20,7 +21,7 @@
 //!
 //! Invariants:
 //! 1. A key has at most one live location.
-//! 2. A slot never becomes live again while the store is open.
+//! 2. The slot of a removed block never becomes live again while the store is open.
 //! 3. A pack's stamp changes durably before its table differs from any manifest that has the old stamp.
 
 mod checkpoint;
@@ -30,6 +31,7 @@ mod manifest;
 mod repair;
 mod restore;
 mod slots;
+mod unread;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,6 +43,7 @@ pub use checkpoint::IndexOptions;
 pub(crate) use checkpoint::IndexStore;
 use file::IndexFile;
 use slots::SlotSet;
+use unread::Unread;
 
 /// The number and size of the blocks in the index, including blocks that are marked as unreliable. `bytes` is
 /// the blocks' total length, without padding and without the slot tables of the pack files.
@@ -89,6 +92,8 @@ struct PackEntry {
     has_vanished: bool,
     /// Without this, entries of the index file with the pack's number are outdated, and are ignored.
     is_in_file: bool,
+    /// The live slots that were unread at first. Their entries are in memory until the next checkpoint.
+    late: SlotSet,
     /// The content in the manifest, until it has been compared with the pack's table.
     unverified: Option<Arc<PackContent>>,
     /// True if no manifest can have the pack's current stamp.
@@ -105,6 +110,8 @@ pub(crate) struct Index<D: Disk> {
     doubts: BTreeMap<(u32, u32), Doubt>,
     /// Every pack that is loaded.
     packs: BTreeMap<u32, PackEntry>,
+    /// By the number of the pack. No value is empty.
+    unread: BTreeMap<u32, Unread>,
     /// The old copies of blocks that have since been rewritten durably, and the copies whose writes were
     /// refused. They stay in this list until a writer frees their space.
     replaced: Vec<(PackName, Location)>,
@@ -134,6 +141,7 @@ impl<D: Disk> Index<D> {
             file: None,
             doubts: BTreeMap::new(),
             packs: BTreeMap::new(),
+            unread: BTreeMap::new(),
             replaced: Vec::new(),
             blocks: 0,
             bytes_by_prefix: BTreeMap::new(),
@@ -189,6 +197,9 @@ impl<D: Disk> Index<D> {
             self.remove(&key, earlier);
             self.replaced.push((name, earlier));
         }
+        if self.resolve_block(&key, location) {
+            self.change_pack(location.pack, |pack| pack.late.insert(location.slot));
+        }
         self.recent.insert(key, location);
         self.blocks += 1;
         *self.bytes_by_prefix.entry(prefix_of(&key)).or_default() += u64::from(location.length);
@@ -220,6 +231,7 @@ impl<D: Disk> Index<D> {
             let content = Arc::make_mut(&mut pack.content);
             content.live.remove(location.slot);
             subtract(&mut content.bytes_by_prefix, key, location);
+            pack.late.remove(location.slot);
             pack.unreleased += 1;
         });
     }
@@ -277,7 +289,7 @@ impl<D: Disk> Index<D> {
 
     /// Returns true if the loaded packs may have blocks that a lookup does not find.
     pub fn is_incomplete(&self) -> bool {
-        self.has_pinned_pack || self.needs_repair()
+        self.has_pinned_pack || self.has_unread() || self.needs_repair()
     }
 
     pub fn needs_repair(&self) -> bool {
@@ -288,12 +300,13 @@ impl<D: Disk> Index<D> {
     /// the caller must then delete the file.
     pub fn remove_pack_if_empty(&mut self, number: u32) -> bool {
         self.packs.get(&number).is_some_and(|pack| pack.content.live.is_empty() && !pack.is_pinned)
+            && !self.unread.contains_key(&number)
             && self.packs.remove(&number).is_some()
     }
 
-    /// Returns the live slots of some packs, by the packs' numbers.
-    fn live_slots(&self, is_wanted: impl Fn(&PackEntry) -> bool) -> BTreeMap<u32, SlotSet> {
-        let wanted = self.packs.iter().filter(|(_, pack)| is_wanted(pack));
-        wanted.map(|(number, pack)| (*number, pack.content.live.clone())).collect()
+    /// Returns the live slots whose entries are in the index file, by the numbers of their packs.
+    fn slots_in_file(&self) -> BTreeMap<u32, SlotSet> {
+        let in_file = self.packs.iter().filter(|(_, pack)| pack.is_in_file);
+        in_file.map(|(number, pack)| (*number, pack.content.live.without(&pack.late))).collect()
     }
 }

@@ -51,7 +51,8 @@
 //! and durable; or their write was never acknowledged. An I/O error proves none of these, and neither does a
 //! wrong checksum: cables, controllers and memory fail and recover. A block whose read fails is *in doubt*.
 //! It stays listed and can be read again, but [`Blocks::contains`] returns false until it has been read whole
-//! or written again. A pack with a slot that cannot be read or decoded is never deleted.
+//! or written again. A pack with a slot that cannot be read or decoded is never deleted. While
+//! [`Blocks::has_unread`], the caller repeats [`Blocks::load`].
 //!
 //! # Caveats
 //!

@@ -15,9 +15,11 @@ pub enum Finding {
     LeftOut { cause: String },
     /// A retry has loaded a pack that could not be read before.
     Loaded { blocks: usize },
-    /// Slots (entries in the pack's table of blocks) that cannot be read or decoded. A slot also counts here
-    /// if its block is a duplicate that could not safely be freed.
+    /// Slots (entries in the pack's table of blocks) that cannot be decoded. A slot also counts here if its
+    /// block is a duplicate that could not safely be freed.
     Unknown { slots: usize },
+    /// Slots whose read has failed. Each [`load`](crate::Blocks::load) tries them again.
+    Unread { slots: usize },
     /// The pack has this many blocks that cannot be read, fail their check, or cannot be synced.
     InDoubt { blocks: usize },
     /// A disk operation on the pack has failed during loading, so the pack's unused space has not been freed.
@@ -49,6 +51,9 @@ impl fmt::Display for Notice {
                 "{slots} entries of {path} cannot be used, so their blocks are left out; their bytes are kept, and the next start \
                  tries again. If this happens in more packs, replace the disk"
             ),
+            Finding::Unread { slots } => {
+                write!(f, "{slots} entries of {path} are left out until they can be read; check the disk")
+            }
             Finding::InDoubt { blocks } => write!(
                 f,
                 "{blocks} of the last blocks in {path} cannot be confirmed; they are kept until they are \

@@ -14,6 +14,7 @@
 //! damaged later. The header of its pack is then not marked as closed (fully durable), so that the next start
 //! checks the block again.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -39,8 +40,9 @@ const REWRITE_BLOCKS: usize = 64;
 type Found = (Key, Location, Option<Doubt>);
 
 impl<D: Disk> Blocks<D> {
-    /// Loads the packs that are not loaded yet, and returns how many still could not be loaded. Fails if the
-    /// disk cannot be listed, or has packs of another cluster or format; nothing has changed then.
+    /// Loads the packs and slots that could not be read so far, and returns how many packs still cannot be
+    /// read completely. Fails if the disk cannot be listed, or has packs of another cluster or format;
+    /// nothing has changed then.
     pub fn load(&self) -> Result<usize, BlockError> {
         let mut unloaded = lock(&self.unloaded);
         let (mut names, is_retry) = match unloaded.take() {
@@ -51,6 +53,9 @@ impl<D: Disk> Blocks<D> {
         if !is_retry {
             self.restore_index(&mut names);
         }
+        let partly_read = self.index().unread_packs();
+        // After a failure the slots stay unread.
+        partly_read.into_iter().for_each(|name| _ = self.load_unread(name));
         let mut can_checkpoint = !is_retry;
         let mut can_repair = true;
         // Load the newest pack first: if a block has two copies, the newer one has replaced the older.
@@ -75,7 +80,37 @@ impl<D: Disk> Blocks<D> {
         self.release_replaced();
         self.has_unloaded.store(!left_out.is_empty(), Ordering::Release);
         self.is_loaded.store(true, Ordering::Release);
-        Ok(left_out.len())
+        Ok(left_out.len() + self.index().unread_packs().len())
+    }
+
+    /// Reads a loaded pack's table again, and lists the blocks of its unread slots.
+    fn load_unread(&self, name: PackName) -> io::Result<()> {
+        let pack = Pack::open_read_only(&self.disk, name)?;
+        let mut table = Table::read(&pack)?;
+        let _reclaiming = lock(&self.reclaiming);
+        let mut read = BTreeSet::from_iter(self.index().unread_slots(name.number));
+        table.unread.iter().for_each(|slot| _ = read.remove(slot));
+        table.blocks.retain(|(_, location)| read.remove(&location.slot));
+        // The slots that are left have no block, or cannot be decoded.
+        if !read.is_empty() && table.unknown > table.unread.len() {
+            self.index().pin_pack(name.number);
+            self.note(name, Finding::Unknown { slots: table.unknown - table.unread.len() });
+        }
+        let mut blocks = 0;
+        for (key, location, doubt) in self.confirm(&pack, &mut table) {
+            if self.list(&pack, (key, location, doubt)) {
+                blocks += 1;
+            } else if table.failure.is_none() && self.has_sound_copy(&key) {
+                let mut index = self.index();
+                index.resolve_block(&key, location);
+                index.discard(name, location);
+            }
+        }
+        read.into_iter().for_each(|slot| self.index().resolve_slot(name.number, slot));
+        if blocks > 0 {
+            self.note(name, Finding::Loaded { blocks });
+        }
+        Ok(())
     }
 
     /// Loads a pack file, and returns its number of blocks. If it fails, nothing has changed. A failed repair
@@ -103,12 +138,10 @@ impl<D: Disk> Blocks<D> {
                 freed.push(location);
             } else {
                 table.unknown += 1;
+                table.unread.extend(table.failure.is_some().then_some(location.slot));
             }
         }
-        if table.unknown > 0 {
-            self.index().pin_pack(name.number);
-            self.note(name, Finding::Unknown { slots: table.unknown });
-        }
+        self.record_unknown(name, &table);
         if doubts > 0 {
             self.note(name, Finding::InDoubt { blocks: doubts });
         }
@@ -123,6 +156,18 @@ impl<D: Disk> Blocks<D> {
             Err(error) => self.note(name, Finding::Failed { cause: error.to_string() }),
         }
         Ok(blocks)
+    }
+
+    /// Keeps a pack from being deleted because of slots that cannot be read or decoded.
+    fn record_unknown(&self, name: PackName, table: &Table) {
+        if let slots @ 1.. = table.unknown.saturating_sub(table.unread.len()) {
+            self.index().pin_pack(name.number);
+            self.note(name, Finding::Unknown { slots });
+        }
+        if let slots @ 1.. = table.unread.len() {
+            table.unread.iter().for_each(|slot| self.index().add_unread(name.number, *slot));
+            self.note(name, Finding::Unread { slots });
+        }
     }
 
     /// Checks the blocks that are not known to be durable, and rewrites and syncs the intact ones. Returns

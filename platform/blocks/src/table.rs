@@ -34,6 +34,8 @@ pub(crate) struct Table {
     pub dead: Vec<u32>,
     /// The number of slots that may have a block, but cannot be read or decoded.
     pub unknown: usize,
+    /// Those of the unknown slots whose read has failed. A later read may succeed.
+    pub unread: Vec<u32>,
     /// The error of the first failed read.
     pub failure: Option<io::Error>,
 }
@@ -98,6 +100,7 @@ impl Table {
             } else {
                 failed += 1;
                 bytes.fill(0xff);
+                self.unread.extend(first.max(1)..first + sector.len() as u32);
             }
         }
         slots

@@ -84,7 +84,7 @@ pub struct Shared {
     pub paths: Vec<PathBuf>,
     /// The folders that are known to be this member's, by the ids in their labels.
     pub accepted: Mutex<BTreeMap<u64, PathBuf>>,
-    /// Set whenever a folder begins or ceases to fail.
+    /// Set whenever a folder begins or ceases to fail, or finds blocks again.
     pub has_changed: AtomicBool,
 }
 
@@ -121,6 +121,8 @@ struct State {
     is_waiting: bool,
     /// When pack files (which hold the blocks) last failed to load, and the delay before the next attempt.
     left_out: Option<(Instant, Duration)>,
+    /// The number of packs that the last load could not read completely.
+    unread_packs: usize,
     is_probed: bool,
 }
 
@@ -176,7 +178,7 @@ impl Folder {
     /// Fails if the folder turns out not to be this member's. The member must then stop.
     pub fn check(&self, known: &Known) -> Result<bool, FolderError> {
         let mut state = self.state.lock();
-        let (had_failed, had_left_out) = (self.has_failed(), state.left_out.is_some());
+        let had_failed = self.has_failed();
         match self.maintain(&mut state, known) {
             // A full disk does not count as a failure of the folder; it is reported separately.
             Ok(()) | Err(FolderError::Blocks(BlockError::Full)) if had_failed => self.set_failure(None),
@@ -187,8 +189,21 @@ impl Folder {
             Err(FolderError::Blocks(error)) if error.is_exhaustion() => {}
             Err(error) => self.set_failure(Some(error.to_string())),
         }
-        let has_recovered = (had_failed && !self.has_failed()) || (had_left_out && state.left_out.is_none());
-        Ok(self.has_lost_packs() || has_recovered)
+        Ok(self.has_lost_packs() || (had_failed && !self.has_failed()))
+    }
+
+    /// Tries at once what read errors have hidden so far. What still fails stays on its schedule.
+    pub fn reload(&self) {
+        if self.is_gone() || self.watchdog.is_stalled() {
+            return;
+        }
+        self.watchdog.watch(|| {
+            let has_repaired = self.blocks.repair_index(false).is_ok_and(|pages| pages > 0);
+            self.shared.has_changed.fetch_or(has_repaired, Ordering::Relaxed);
+            if self.blocks.has_unread() {
+                _ = self.load(&mut self.state.lock());
+            }
+        });
     }
 
     /// Returns true if pack files have disappeared since the last check. A folder that cannot be listed is
@@ -217,7 +232,11 @@ impl Folder {
             return Err(self.refused(Refusal::OtherStore));
         }
         let is_unblocked = self.is_load_blocked.load(Ordering::Acquire) && !self.blocks.is_index_damaged();
-        if is_unblocked || state.left_out.is_some_and(|(since, interval)| since.elapsed() >= interval) {
+        let is_load_due = match state.left_out {
+            Some((since, interval)) => since.elapsed() >= interval,
+            None => self.blocks.has_unread(),
+        };
+        if is_unblocked || is_load_due {
             self.load(state)?;
         }
         if !known.has_volumes() && self.blocks.usage().blocks == 0 {
@@ -249,7 +268,12 @@ impl Folder {
         let interval = state.left_out.map_or(RELOAD_INTERVAL, |(_, last)| MAX_RELOAD_INTERVAL.min(2 * last));
         // Another thread may rebuild the page during the load.
         let was_damaged = self.blocks.is_index_damaged();
-        state.left_out = (self.blocks.load()? > 0).then(|| (Instant::now(), interval));
+        let had_unread = self.blocks.has_unread();
+        let unread_packs = self.blocks.load()?;
+        let before = std::mem::replace(&mut state.unread_packs, unread_packs);
+        let has_recovered = had_unread && unread_packs < before.max(1);
+        self.shared.has_changed.fetch_or(has_recovered, Ordering::Relaxed);
+        state.left_out = (unread_packs > 0).then(|| (Instant::now(), interval));
         let is_blocked = state.left_out.is_some() && (was_damaged || self.blocks.is_index_damaged());
         self.is_load_blocked.store(is_blocked, Ordering::Release);
         self.log_notices();
@@ -357,6 +381,12 @@ impl Folder {
     pub fn failure(&self) -> Option<String> {
         let stall = self.watchdog.is_stalled().then(|| self.stall_error().to_string());
         stall.or_else(|| self.failure.lock().clone())
+    }
+
+    /// Says that read errors hide some blocks of a folder that otherwise works.
+    pub fn read_failure(&self) -> Option<String> {
+        let path = self.path.display();
+        self.blocks.has_unread().then(|| format!("some packs in {path} cannot be read, and are tried again"))
     }
 
     pub fn stall_error(&self) -> BlockError {

@@ -247,6 +247,11 @@ impl Folders {
         Ok(has_changed)
     }
 
+    /// Tries at once to read the pages, packs and slots whose reads have failed.
+    pub fn reload(&self) {
+        self.all().for_each(Folder::reload);
+    }
+
     /// Continues the search for blocks that are in several folders, and removes the spare copies.
     pub fn remove_duplicates(&self) {
         let Some(mut next) = self.search.try_lock() else { return };
@@ -390,9 +395,10 @@ impl Folders {
         sums
     }
 
-    /// Returns why some folders cannot be used. The text has their paths.
+    /// Returns why some folders cannot be used, or not be read completely. The text has their paths.
     pub fn failures(&self) -> Option<String> {
-        self.all().filter_map(Folder::failure).reduce(|all, next| format!("{all}; {next}"))
+        let failures = self.all().filter_map(|folder| folder.failure().or_else(|| folder.read_failure()));
+        failures.reduce(|all, next| format!("{all}; {next}"))
     }
 
     pub fn disk_state(&self) -> DiskState {

@@ -17,7 +17,8 @@ const TABLES_PER_STEP: usize = 8;
 /// A failed checkpoint, repair or verification is retried once in this many steps.
 pub const RETRY_STEPS: u64 = 60;
 
-/// After this many failed repairs or verifications in a row, the unreadable blocks are given up.
+/// After this many failed repairs or verifications in a row, the unreadable blocks count as missing,
+/// until a later read succeeds.
 pub const MAX_FAILURES: u32 = 3;
 
 /// The manifest has about 1 MB for each TiB of blocks, and is saved once in this many steps for each TiB.

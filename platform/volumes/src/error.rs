@@ -36,7 +36,8 @@ pub enum Error {
     Unconfirmed,
     /// A response has a variant that does not match its request.
     UnexpectedResponse,
-    /// A member cannot tell whether it has a block, until it has rebuilt a page of its index.
+    /// A member cannot tell whether it has a block, until it has rebuilt a page of its index, or can read
+    /// its disks again.
     IndexDamaged,
 }
 
@@ -67,7 +68,10 @@ impl fmt::Display for Error {
                  with `quorate node drain` first, and see `quorate files status`"
             }
             Error::UnexpectedResponse => "a member's response does not match the request",
-            Error::IndexDamaged => "a member is rebuilding its index of blocks: try again in a few minutes",
+            Error::IndexDamaged => {
+                "a member is rebuilding its index of blocks, or cannot read a disk: see `quorate files \
+                 status`, and try again in a few minutes"
+            }
         })
     }
 }

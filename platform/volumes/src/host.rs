@@ -42,8 +42,7 @@ pub struct DiskState {
     /// The disk space that the block files use. It exceeds the blocks' size where the file system cannot
     /// punch holes.
     pub used_bytes: u64,
-    /// True if the disk may have blocks that could not be read when the member started. [`Host::blocks`]
-    /// omits such blocks.
+    /// True if the disk may have blocks whose entries could not be read. [`Host::blocks`] omits such blocks.
     pub has_unlisted: bool,
 }
 
@@ -165,6 +164,11 @@ pub trait Host: Send + Sync {
         false
     }
 
+    /// Tries at once to find the blocks that read errors have hidden from [`blocks`](Self::blocks).
+    fn reload_blocks(&self) -> Task<'_, ()> {
+        Box::pin(async {})
+    }
+
     /// Returns the number of blocks and their total bytes.
     fn usage(&self) -> (u64, u64);
 
@@ -178,8 +182,8 @@ pub trait Host: Send + Sync {
     /// Returns the last known state of the disk. Does not block on I/O.
     fn disk(&self) -> DiskState;
 
-    /// Returns why some disks cannot be used. With several disks, [`DiskState::failure`] is set only if all
-    /// of them have failed.
+    /// Returns why some disks cannot be used, or not be read completely. With several disks,
+    /// [`DiskState::failure`] is set only if all of them have failed.
     fn disk_failures(&self) -> Option<String> {
         self.disk().failure
     }

@@ -111,8 +111,8 @@ impl Sim {
         loop {
             self.runtime.sleep(CHECK_MS).await;
             let (has_recovered, files) = self.with(|world| {
-                let was_loaded = is_loaded;
-                is_loaded = is_loaded || world.load(id);
+                let was_loaded = is_loaded && !world.member(id).open().has_unread();
+                is_loaded = was_loaded || world.load(id);
                 let has_changed = world.maintain_index(id) || is_loaded != was_loaded;
                 let member = world.member(id);
                 let failure = member.is_read_only.then(|| String::from("the file system is read-only"));

@@ -143,7 +143,7 @@ impl Service for Operations {
         if let Some(assessed) = self.cluster.last_survey(std::time::Duration::MAX) {
             warnings.extend(assessed.survey.reports().filter_map(|(member, report)| {
                 let name = assessed.survey.members.name_of(member);
-                Some(format!("A disk of {name} takes no blocks: {}.", report.disk_failures.as_ref()?))
+                Some(format!("A disk of {name} fails: {}.", report.disk_failures.as_ref()?))
             }));
         }
         warnings.extend(auth.applications().live().filter_map(|application| upkeep::warning(application)));

@@ -92,33 +92,38 @@ impl<D: Disk> IndexStore<D> {
 }
 
 impl PackEntry {
-    fn is_ready_for_file(&self) -> bool {
-        self.header.is_some() && !self.is_in_file
+    /// Returns the slots that the next checkpoint moves into the file, or `None` if it skips the pack.
+    fn slots_for_file(&self) -> Option<&SlotSet> {
+        match self.is_in_file {
+            true => Some(&self.late).filter(|late| !late.is_empty()),
+            false => self.header.map(|_| &self.content.live),
+        }
     }
 }
 
 impl<D: Disk> Index<D> {
-    fn count_blocks(&self, is_wanted: impl Fn(&PackEntry) -> bool) -> u64 {
-        self.packs.values().filter(|pack| is_wanted(pack)).map(|pack| pack.content.live.len()).sum()
-    }
-
     fn file_entries(&self) -> u64 {
         self.file.as_ref().map_or(0, |file| file.info.entries)
     }
 
     fn is_checkpoint_due(&self, options: IndexOptions, divisor: u64) -> bool {
-        let removed = self.file_entries().saturating_sub(self.count_blocks(|pack| pack.is_in_file));
-        let changes = self.count_blocks(PackEntry::is_ready_for_file) + removed / REMOVED_PER_CHANGE;
+        let in_file = self.packs.values().filter(|pack| pack.is_in_file);
+        let kept = in_file.map(|pack| pack.content.live.len() - pack.late.len()).sum();
+        let added: u64 = self.packs.values().filter_map(PackEntry::slots_for_file).map(SlotSet::len).sum();
+        let changes = added + self.file_entries().saturating_sub(kept) / REMOVED_PER_CHANGE;
         changes >= options.min_blocks.max(self.file_entries() / divisor)
             || self.file.as_ref().is_some_and(|file| file.has_rebuilt_pages())
     }
 
-    /// Returns the manifest that is about to be saved. A pinned pack is left out, so that the next start
-    /// loads it from its table.
+    /// Returns the manifest that is about to be saved. A pack is left out if the file may lack some of its
+    /// blocks, so that the next start loads it from its table.
     fn take_manifest(&mut self) -> Option<Manifest> {
         let file = self.file.as_ref()?.info;
         let mut packs = BTreeMap::new();
         for (number, pack) in self.packs.iter_mut().filter(|(_, pack)| pack.is_in_file && !pack.is_pinned) {
+            if !pack.late.is_empty() || self.unread.contains_key(number) {
+                continue;
+            }
             let Some(stamp) = pack.header.and_then(|header| header.stamp) else { continue };
             pack.is_stamp_unsaved = false;
             packs.insert(
@@ -174,7 +179,12 @@ impl<D: Disk> Blocks<D> {
         let (file, added) = merged.inspect_err(|_| _ = self.remove_unused_files(store, &files))?;
         let mut index = self.index();
         let old = index.file.replace(Arc::new(file));
-        added.keys().for_each(|number| index.change_pack(*number, |pack| pack.is_in_file = true));
+        for (number, slots) in &added {
+            index.change_pack(*number, |pack| {
+                pack.is_in_file = true;
+                pack.late = pack.late.without(slots);
+            });
+        }
         drop(index);
         drop(old);
         for (key, location) in self.recent_entries(&added) {
@@ -188,12 +198,14 @@ impl<D: Disk> Blocks<D> {
         self.save_manifest(store, &mut files)
     }
 
-    /// Writes a new index file. Also returns the packs that it has and the current file has not.
+    /// Writes a new index file. Also returns the slots that it has and the current file has not.
     fn merge(&self, store: &IndexStore<D>, id: u64) -> io::Result<(IndexFile<D>, BTreeMap<u32, SlotSet>)> {
         let index = self.index();
         let old = index.file.clone();
-        let kept = index.live_slots(|pack| pack.is_in_file);
-        let added = index.live_slots(PackEntry::is_ready_for_file);
+        let kept = index.slots_in_file();
+        let added = BTreeMap::from_iter(
+            index.packs.iter().filter_map(|(number, pack)| Some((*number, pack.slots_for_file()?.clone()))),
+        );
         let page_entries = store.options.page_entries;
         let largest = FileInfo { id, entries: index.blocks, page_entries, bounds_checksum: 0 };
         drop(index);

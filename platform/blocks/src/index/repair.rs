@@ -2,7 +2,7 @@
 //!
 //! The lost entries are those of the live slots that no intact page has. So only the tables of their packs
 //! are read, which are at most 102 for a page. If such a slot is damaged, too, its block is left out and its
-//! pack is pinned, as at a start.
+//! pack is pinned, as at a start. If it cannot be read, it is left out as [unread](super::unread).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,12 +27,12 @@ impl<D: Disk> Blocks<D> {
     /// then, the blocks of such a page can be neither read, written nor removed. This writes nothing.
     ///
     /// Fails if a table cannot be read. With `may_give_up`, it leaves out the blocks that it has not found,
-    /// until the next start.
+    /// until [`load`](Self::load) can read them.
     pub fn repair_index(&self, may_give_up: bool) -> Result<usize, BlockError> {
         let index = self.index();
         let damaged = index.file.clone().filter(|file| file.needs_repair());
         let Some((file, store)) = damaged.zip(self.index_store.get()) else { return Ok(0) };
-        let live = index.live_slots(|pack| pack.is_in_file);
+        let live = index.slots_in_file();
         drop(index);
         let pages = self.rebuild_pages(store, &file, live, may_give_up)?;
         store.warn(format_args!("{pages} of its pages were damaged, and have been rebuilt from the packs"));
@@ -84,12 +84,14 @@ impl<D: Disk> Blocks<D> {
         entries.retain(|(_, location)| slots.contains(location.slot));
         entries.iter().for_each(|(_, location)| slots.remove(location.slot));
         let mut index = self.index();
-        let is_live =
-            |slot: &u32| index.packs.get(&number).is_some_and(|pack| pack.content.live.contains(*slot));
-        let lost = Vec::from_iter(slots.iter().filter(is_live));
+        let pack = index.packs.get(&number);
+        let is_in_file =
+            |slot: &u32| pack.is_some_and(|it| it.content.live.contains(*slot) && !it.late.contains(*slot));
+        let lost = Vec::from_iter(slots.iter().filter(is_in_file));
         if lost.is_empty() {
             return Ok(entries);
         }
+        let is_unread = failure.is_some();
         if let Some(error) = failure.filter(|error| !may_give_up || is_exhaustion(error)) {
             return Err(self.error(name, error));
         }
@@ -98,9 +100,15 @@ impl<D: Disk> Blocks<D> {
             index.doubts.remove(&(number, *slot));
             index.blocks -= 1;
         }
-        index.pin_pack(number);
+        let finding = if is_unread {
+            lost.iter().for_each(|slot| index.add_given_up(number, *slot));
+            Finding::Unread { slots: lost.len() }
+        } else {
+            index.pin_pack(number);
+            Finding::Unknown { slots: lost.len() }
+        };
         drop(index);
-        self.note(name, Finding::Unknown { slots: lost.len() });
+        self.note(name, finding);
         Ok(entries)
     }
 }

@@ -43,6 +43,12 @@ impl SlotSet {
         }
     }
 
+    pub fn without(&self, other: &SlotSet) -> SlotSet {
+        let mut rest = self.clone();
+        other.iter().for_each(|slot| rest.remove(slot));
+        rest
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = u32> {
         (0..self.words.len() as u32 * u64::BITS).filter(|slot| self.contains(*slot))
     }

@@ -68,6 +68,19 @@ fn no_read_error_at_a_start_costs_a_block() {
 }
 
 #[test]
+fn what_read_errors_hide_from_a_start_is_loaded_without_another() {
+    for (first, count) in (0..30).flat_map(|first| [1, 2, 3, 1000].map(|count| (first, count))) {
+        let disk = filled();
+        fail_reads(&disk, first, count);
+        let blocks = open(&disk);
+        disk.clear_hook();
+        assert_eq!(blocks.load().unwrap(), 0);
+        assert_whole(&blocks, &format!("{count} from {first}"));
+        assert!(!blocks.has_unlisted(), "{count} from {first}");
+    }
+}
+
+#[test]
 fn packs_that_cannot_be_read_are_reported_untouched_and_loaded_later() {
     let disk = filled();
     let before = contents(&disk);

@@ -272,6 +272,51 @@ fn a_block_whose_page_and_table_are_both_unreadable_is_kept_for_the_next_start()
     assert_has(&disks.open(), 0..3);
 }
 
+/// Returns a store that has given up all its blocks, and whose disks work again.
+fn after_an_outage(disks: &Disks) -> Blocks<MemoryDisk> {
+    let blocks = disks.open();
+    [&disks.packs, &disks.index].iter().for_each(|disk| disk.set_hook(|_, _, _| Injection::IoError));
+    assert!(!blocks.contains(key(0)));
+    blocks.repair_index(true).unwrap();
+    assert_eq!(blocks.usage().blocks, 0);
+    blocks.load().unwrap();
+    [&disks.packs, &disks.index].iter().for_each(|disk| disk.clear_hook());
+    blocks
+}
+
+#[test]
+fn what_a_rebuild_has_given_up_is_loaded_once_it_can_be_read() {
+    for is_saved_meanwhile in [false, true] {
+        let disks = Disks::saved(0);
+        let blocks = after_an_outage(&disks);
+        if is_saved_meanwhile {
+            blocks.checkpoint_index().unwrap();
+            assert_has(&disks.duplicate().open(), 0..BLOCKS);
+        }
+        assert_eq!(blocks.load().unwrap(), 0);
+        assert_has(&blocks, 0..BLOCKS);
+        blocks.remove(&[key(0)]).and_then(|()| blocks.save_index_manifest()).unwrap();
+        assert_has(&disks.duplicate().open(), 1..BLOCKS);
+
+        blocks.checkpoint_index().unwrap();
+        assert_eq!(blocks.index_entries_in_memory(), 0);
+        assert_has(&blocks, 1..BLOCKS);
+        assert_has(&disks.open(), 1..BLOCKS);
+    }
+}
+
+#[test]
+fn a_block_that_was_written_again_during_an_outage_keeps_one_copy() {
+    let disks = Disks::saved(0);
+    let blocks = after_an_outage(&disks);
+    (0..BLOCKS / 2).for_each(|number| write(&blocks, number));
+    blocks.load().unwrap();
+    assert_has(&blocks, 0..BLOCKS);
+    blocks.remove(&blocks.keys(key(0), 99)).unwrap();
+    assert_has(&disks.open(), []);
+    assert_eq!(disks.packs.sizes(), []);
+}
+
 #[test]
 fn a_start_that_cannot_rebuild_a_page_gives_up_no_block() {
     let disks = Disks::saved(0);

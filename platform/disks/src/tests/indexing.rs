@@ -149,6 +149,33 @@ fn a_rebuild_gives_up_on_an_unreadable_pack_only_after_its_retries() {
 }
 
 #[test]
+fn what_a_rebuild_has_given_up_is_reported_and_tried_again() {
+    for is_scrubbed in [false, true] {
+        let (home, pack) = indexed();
+        damage_first_page(home.path());
+        let folders = Arc::new(open(home.path(), "ab"));
+        let restore = make_unreadable(&pack);
+        assert!(folders.try_contains(key(0)).is_err());
+        let mut maintenance = IndexMaintenance::new(&folders, 0);
+        (0..u64::from(MAX_FAILURES) * RETRY_STEPS).for_each(|_| maintenance.step(true));
+        folders.check(0, &known()).unwrap();
+        assert!(!folders.contains(key(0)));
+        assert!(folders.failures().is_some_and(|failure| failure.contains("/a cannot be read")));
+
+        restore();
+        if is_scrubbed {
+            folders.reload();
+            assert!(folders.contains(key(0)));
+        } else {
+            sleep(RELOAD_INTERVAL);
+        }
+        assert!(folders.check(0, &known()).unwrap(), "repair must learn of it");
+        assert_eq!(folders.read(key(0), 0, 9).unwrap().unwrap(), "intact");
+        assert!(folders.failures().is_none() && !folders.disk_state().has_unlisted);
+    }
+}
+
+#[test]
 fn a_table_that_is_unreadable_for_a_moment_puts_no_block_in_doubt() {
     let (home, pack) = indexed();
     let folders = Arc::new(open(home.path(), "ab"));

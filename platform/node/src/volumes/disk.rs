@@ -151,6 +151,11 @@ impl Disk {
         Ok(())
     }
 
+    pub async fn reload(&self) {
+        // The status names what still cannot be read.
+        _ = self.unless_stalled(self.run(Folders::reload)).await;
+    }
+
     /// Runs a call within the limit on the reads of a folder.
     async fn run_read<T: Send + 'static>(
         &self,

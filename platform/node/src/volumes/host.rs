@@ -228,6 +228,10 @@ impl Host for VolumeHost {
         self.disk.folders.is_index_damaged()
     }
 
+    fn reload_blocks(&self) -> Task<'_, ()> {
+        Box::pin(self.disk.reload())
+    }
+
     fn usage(&self) -> (u64, u64) {
         let usage = self.disk.folders.usage();
         (usage.blocks, usage.bytes)

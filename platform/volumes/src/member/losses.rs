@@ -2,7 +2,7 @@
 //!
 //! The replicas of a volume are first asked which blocks they lack. They can answer without reading their
 //! disks. If neither a copy nor enough fragments of a block are confirmed, all members are then asked for
-//! that block, as in a download.
+//! that block, as in a download. No blob counts as lost while a running member cannot list all its blocks.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -22,6 +22,9 @@ const BATCH_BLOCKS: usize = 4096;
 /// it is repeated.
 const INDEX_REPAIR_MS: u64 = 20_000;
 const POLL_MS: u64 = 500;
+
+/// How long a member has to say whether its disks work.
+const REPORT_TIMEOUT_MS: u64 = 2_000;
 
 impl Volumes {
     /// Like `read_anywhere`, but does not take a damaged page of an index for the loss of its blocks.
@@ -58,6 +61,8 @@ impl Volumes {
         for blob in blobs {
             by_volume.entry(blob.id.volume).or_default().push(blob);
         }
+        // A disk that fails may recover during the search, and one that works may fail.
+        let had_failed_disk = self.has_failed_disk().await;
         let mut unreadable = BTreeSet::new();
         let is_refreshed = &mut false;
         for (volume, blobs) in by_volume {
@@ -73,7 +78,15 @@ impl Volumes {
             }
             self.examine(volume, batch, &mut unreadable, is_refreshed).await?;
         }
+        if !unreadable.is_empty() && (had_failed_disk || self.has_failed_disk().await) {
+            return Err(Error::IndexDamaged);
+        }
         Ok(unreadable)
+    }
+
+    async fn has_failed_disk(&self) -> bool {
+        let members = self.survey_members(Some(REPORT_TIMEOUT_MS)).await;
+        members.into_iter().any(|(.., health)| health.is_some_and(|it| it.disk_failure.is_some()))
     }
 
     /// Checks `blocks`, all of one volume. For each block that no member can read, adds its blob to

@@ -113,6 +113,7 @@ impl Volumes {
     /// Scrubs all blocks at full speed. Ends early if a scrub is requested again.
     async fn scrub_everything(&self) {
         self.host.log(Severity::Info, format_args!("the scrub of all blocks begins"));
+        self.host.reload_blocks().await;
         let (mut from, mut tally) = (BlockId::default(), Tally::default());
         while !self.is_scrub_asked() {
             let page = self.host.blocks(from, PAGE_BLOCKS);
