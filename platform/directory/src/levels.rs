@@ -156,3 +156,6 @@ pub const CACHE_FLOW_CONTROL: u32 = 7;
 
 /// Virtual hosts exist, and members relay AMQP connections to each other.
 pub const VIRTUAL_HOSTS: u32 = 7;
+
+/// An upload in parts that began without encryption can get encrypted parts.
+pub const MIXED_UPLOADS: u32 = 8;

@@ -184,7 +184,8 @@ DOCUMENTED = {
         only_ours("^PutObject ", "x-amz-checksum-type", "FULL_OBJECT"),
     ],
     "API/API_CopyObject: a copy is encrypted without being asked; MinIO stores that of an encrypted object as plain text": [
-        Case(f"{READ}.*#from-CopyObject.*#sse-s3", "x-amz-server-side-encryption", "AES256", ABSENT, diverges=True),
+        Case(f"{READ}.*#from-(CopyObject|Complete).*#sse-s3", "x-amz-server-side-encryption", "AES256", ABSENT, diverges=True),
+        only_ours("^UploadPart .*#upload-with-copy", "x-amz-server-side-encryption", "AES256"),
     ],
     "API/API_CopyObject: a copy inherits the checksum and all metadata": [
         only_ours(f"{READ}.*#from-CopyObject", "expires", outcome="[23]"),

@@ -42,6 +42,7 @@ class Upload:
     begun: Parameters
     versioning: str
     has_default_changed: bool = False
+    has_copy: bool = False
     parts: dict[int, Parameters] = dataclasses.field(default_factory=dict)
 
 
@@ -230,6 +231,7 @@ class Bucket:
         named = {"Key": upload.begun["Key"], "UploadId": upload.id}
         algorithm = upload.begun.get("ChecksumAlgorithm")
         self.facts += ["upload-with-checksum"] if algorithm else []
+        self.facts += ["upload-with-copy"] if upload.has_copy else []
         self.facts += ["versioning-changed"] if upload.versioning != self.versioning else []
         self.facts += ["default-changed"] if upload.has_default_changed else []
         if "SSECustomerKey" in upload.begun and operation != "AbortMultipartUpload":
@@ -244,6 +246,7 @@ class Bucket:
                 body = self.random.randbytes(MIN_PART_BYTES) if number == 1 and self.chance(0.15) else self.body()
                 return named | {"PartNumber": number, "Body": body} | checksum(algorithm, body)
             case "UploadPartCopy":
+                upload.has_copy = True
                 source = self.source()
                 # A range of an empty source is a flaw, and a condition could be a second one.
                 allows_range = "empty" not in self.facts or not any(name.startswith("CopySourceIf") for name in source)

@@ -99,6 +99,14 @@ def a_form_answers_with_the_stored_key(it: Setting) -> None:
         )
 
 
+def a_form_takes_text_in_any_script(it: Setting) -> None:
+    fields = {"key": "k", "x-amz-meta-name": "${filename}", "Content-Disposition": "inline; filename=日本語"}
+    same(post(it, signed(it, fields), file_name="Übersicht.pdf").status, 204)
+    headers = it.signed("GET", f"/{it.bucket}/k").headers
+    texts = [headers[name].encode("latin-1").decode() for name in ["x-amz-meta-name", "content-disposition"]]
+    same(texts, ["Übersicht.pdf", "inline; filename=日本語"])
+
+
 def a_form_takes_what_a_put_takes(it: Setting) -> None:
     tags = "<Tagging><TagSet><Tag><Key>a b</Key><Value>c+d=</Value></Tag></TagSet></Tagging>"
     fields = {
@@ -231,6 +239,7 @@ CHECKS: list[Check] = [
     a_form_ignores_no_protection_in_a_header,
     the_errors_of_a_form_have_their_elements,
     a_form_answers_with_the_stored_key,
+    a_form_takes_text_in_any_script,
     a_form_takes_what_a_put_takes,
     a_form_is_held_to_its_policy,
     a_form_lasts_as_long_as_its_policy,

@@ -131,6 +131,9 @@ def presigned_urls(it: Setting) -> None:
         same(it.unsigned("PUT", put, version.encode()).code, "200")
         answer = it.unsigned("GET", get)
         same((answer.body, answer.headers["content-type"]), (version.encode(), "text/x"))
+        name = 'attachment; filename="Übersicht.pdf"'
+        answer = it.unsigned("GET", sign("get_object", it.at("secret") | {"ResponseContentDisposition": name}))
+        same(answer.headers.get("content-disposition", "").encode("latin-1").decode(), name)
         same(it.unsigned("DELETE", put).code, "SignatureDoesNotMatch")
         same(it.unsigned("PUT", put, b"", {"x-amz-copy-source": f"{it.bucket}/secret"}).status, 403)
         same(it.unsigned("PUT", f"{put}&x-amz-copy-source={it.bucket}/secret").status, 403)

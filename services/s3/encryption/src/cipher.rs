@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use quorate_files::Attributes;
-use quorate_files::system::ENCRYPTION;
+use quorate_files::system::{ENCRYPTION, PLAIN_PARTS};
 
 use crate::{Error, Key, stream};
 
@@ -21,6 +21,12 @@ impl Mode {
     pub fn of(attributes: &Attributes) -> Option<Mode> {
         let is_customers = attributes.system(ENCRYPTION)?.starts_with(Mode::Customer.name());
         Some(if is_customers { Mode::Customer } else { Mode::Bucket })
+    }
+
+    /// Like [`of`](Self::of), but returns `None` if some parts may be stored as plaintext. This is what
+    /// clients are told.
+    pub fn of_whole(attributes: &Attributes) -> Option<Mode> {
+        Mode::of(attributes).filter(|_| attributes.system(PLAIN_PARTS).is_none())
     }
 
     fn name(self) -> &'static str {

@@ -1,19 +1,14 @@
 //! Uploads and downloads an object's plaintext, whether or not the object is encrypted. Each blob or inline
-//! body is one stream.
+//! body is one stream, except for the [plain parts](quorate_files::system::PLAIN_PARTS).
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_files::{self as files, Attributes, Blob, Bucket, Content, Object, plaintext_size};
+use quorate_files::{self as files, Blob, Bucket, Content, Object, plaintext_size};
 
 use crate::stream::{Decryptor, Encryptor, HEADER, SEGMENT, plaintext_start, segment_of, stored_size};
-use crate::{Cipher, Error, Mode};
-
-/// Returns the size that clients see for a part of an object or upload with these attributes.
-pub fn part_size(attributes: &Attributes, blob: &Blob) -> u64 {
-    if Mode::of(attributes).is_some() { plaintext_size(blob.size) } else { blob.size }
-}
+use crate::{Cipher, Error};
 
 /// Like [`quorate_files::Writer`], but encrypts if it has a cipher.
 pub struct Writer {
@@ -56,7 +51,8 @@ impl Writer {
 
 /// The portion of a download that comes from one encrypted stream.
 struct Section {
-    part: u32,
+    /// The number of the part, or `None` if it is stored as plaintext.
+    part: Option<u32>,
     /// The stream's position in the object's stored bytes.
     stream: Range<u64>,
     /// The range of the stream's plaintext that is still to be returned. It is never empty.
@@ -93,12 +89,13 @@ impl Input {
 
 impl Decryption {
     /// Prepares to decrypt `range` of an object's plaintext. `streams` has the part number and the stored
-    /// size of each of the object's parts, of which only the last may be empty.
-    pub fn new(cipher: Cipher, streams: &[(u32, u64)], mut range: Range<u64>) -> Decryption {
+    /// size of each of the object's parts, of which only the last may be empty. A part without a number is
+    /// stored as plaintext.
+    pub fn new(cipher: Cipher, streams: &[(Option<u32>, u64)], mut range: Range<u64>) -> Decryption {
         let mut sections = VecDeque::new();
         let mut start = 0;
         for &(part, stored) in streams {
-            let size = plaintext_size(stored);
+            let size = if part.is_some() { plaintext_size(stored) } else { stored };
             let wanted = range.start..range.end.min(size);
             if !wanted.is_empty() {
                 sections.push_back(Section { part, stream: start..start + stored, wanted });
@@ -115,10 +112,16 @@ impl Decryption {
         let Some((first, last)) = self.sections.front().zip(self.sections.back()) else {
             return [0..0, 0..0];
         };
-        let skipped = segment_of(first.wanted.start) * SEGMENT;
-        let end = last.stream.start + (segment_of(last.wanted.end - 1) + 1) * SEGMENT;
+        let (header, skipped) = match first.part {
+            Some(_) => (HEADER, segment_of(first.wanted.start) * SEGMENT),
+            None => (0, first.wanted.start),
+        };
+        let taken = match last.part {
+            Some(_) => (segment_of(last.wanted.end - 1) + 1) * SEGMENT,
+            None => last.wanted.end,
+        };
         let start = first.stream.start;
-        [start..start + skipped.min(HEADER), start + skipped..end.min(last.stream.end)]
+        [start..start + skipped.min(header), start + skipped..last.stream.end.min(last.stream.start + taken)]
     }
 
     /// Adds input, after [`pull`](Self::pull) has used up the previous piece.
@@ -126,9 +129,18 @@ impl Decryption {
         self.input.piece = piece;
     }
 
-    /// Returns authenticated plaintext, or `None` if it needs more input or is finished.
+    /// Returns plaintext, which is authenticated if it was encrypted, or `None` if it needs more input or is
+    /// finished.
     pub fn pull(&mut self) -> Result<Option<Bytes>, Error> {
         let Some(Section { part, stream, wanted }) = self.sections.front_mut() else { return Ok(None) };
+        let Some(part) = part else {
+            let size = (wanted.end - wanted.start).min(self.input.piece.len() as u64);
+            wanted.start += size;
+            if wanted.is_empty() {
+                self.sections.pop_front();
+            }
+            return Ok((size > 0).then(|| self.input.piece.split_to(size as usize)));
+        };
         let segment = segment_of(wanted.start);
         let decryptor = match &mut self.decryptor {
             Some(decryptor) => decryptor,
@@ -192,9 +204,11 @@ impl Download {
         };
         let streams = match &object.content {
             Content::Parts { blobs, .. } => {
-                object.parts().into_iter().zip(blobs).map(|(part, blob)| (part.number, blob.size)).collect()
+                let number = |number| object.attributes.is_part_encrypted(number).then_some(number);
+                let parts = object.parts().into_iter().zip(blobs);
+                parts.map(|(part, blob)| (number(part.number), blob.size)).collect()
             }
-            whole => vec![(0, whole.size())],
+            whole => vec![(Some(0), whole.size())],
         };
         let decryption = Decryption::new(cipher, &streams, range);
         let [header, stored] =

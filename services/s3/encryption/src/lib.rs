@@ -21,7 +21,7 @@ mod stream;
 mod tests;
 
 pub use cipher::{Cipher, Mode};
-pub use content::{Download, Writer, part_size};
+pub use content::{Download, Writer};
 pub use key::Key;
 pub use keyring::{BucketDefault, Envelope, Keyring};
 pub use master::MasterKeys;
@@ -39,6 +39,16 @@ pub enum Error {
     WrongCustomerKey,
     #[error("encryption needs cluster level 6: run `quorate upgrade`")]
     NotUpgraded,
+    #[error(
+        "the copy of an encrypted object must be encrypted: send a customer's key (SSE-C) for it, or start \
+         every member with --s3-master-key-file"
+    )]
+    PlaintextCopy,
+    #[error(
+        "below cluster level 8, an upload must begin with x-amz-server-side-encryption to take a part of an \
+         encrypted object"
+    )]
+    PlaintextUpload,
     #[error("encrypted data is damaged, or has been altered")]
     Damaged,
     #[error("the operating system provides no random numbers")]

@@ -94,13 +94,18 @@ fn new_cipher() -> Cipher {
     Cipher::create(Mode::Bucket, &key(), &mut Attributes::default()).unwrap()
 }
 
+/// The part with this number is stored as plaintext.
+const PLAIN: u32 = u32::MAX;
+
 fn read(
     cipher: &Cipher,
     parts: &[(u32, Vec<u8>)],
     range: Range<u64>,
     piece: usize,
 ) -> Result<Vec<u8>, Error> {
-    let sizes = Vec::from_iter(parts.iter().map(|(number, stream)| (*number, stream.len() as u64)));
+    let sizes =
+        parts.iter().map(|(number, stream)| ((*number != PLAIN).then_some(*number), stream.len() as u64));
+    let sizes = Vec::from_iter(sizes);
     let stored = Vec::from_iter(parts.iter().map(|(_, stream)| &stream[..])).concat();
     let mut decryption = Decryption::new(cipher.clone(), &sizes, range);
     let mut output = Vec::new();
@@ -130,6 +135,26 @@ fn ranges_are_right_at_the_edges_of_segments_and_parts() {
                     found == data[data.len().min(start)..data.len().min(end)],
                     "{start}..{end} by {piece}"
                 );
+            }
+        }
+    }
+}
+
+#[test]
+fn ranges_are_right_across_plain_and_encrypted_parts() {
+    let cipher = new_cipher();
+    let data = plaintext(210_000);
+    let edges = [0, 1, 66_000, 69_999, 70_000, 70_001, 139_999, 140_000, 140_001, 209_999, 210_000];
+    for numbers in [[PLAIN, 2, PLAIN], [1, PLAIN, 3], [PLAIN, PLAIN, 3]] {
+        let store = |(number, data): (u32, &[u8])| match number {
+            PLAIN => (number, data.to_vec()),
+            _ => (number, encrypt(&cipher.key, &cipher.associated_data(number), data).unwrap()),
+        };
+        let parts = Vec::from_iter(numbers.into_iter().zip(data.chunks(70_000)).map(store));
+        for (at, &start) in edges.iter().enumerate() {
+            for &end in &edges[at..] {
+                let found = read(&cipher, &parts, start as u64..end as u64, 50_000).unwrap();
+                assert!(found == data[start..end], "{start}..{end} of {numbers:?}");
             }
         }
     }

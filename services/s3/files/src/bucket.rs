@@ -139,7 +139,11 @@ impl Change<'_> {
             Command::Import { origin, step } => return self.import(origin, step).map(Outcome::Imported),
             Command::RenewHold(revision) => self.renew_hold(revision)?,
             Command::ReleaseHold(revision) => self.remove(keys::hold(revision)),
-            Command::PutPart { key, upload, part } => self.put_part(&key, upload, part)?,
+            Command::PutPart { key, upload, part } => self.put_part(&key, upload, part, false)?,
+            Command::PutEncryptedPart { key, upload, part } => self.put_part(&key, upload, part, true)?,
+            Command::EncryptUpload { key, upload, encryption } => {
+                self.encrypt_upload(&key, upload, encryption)?
+            }
             Command::Abort { key, upload } => _ = self.end_upload(&key, upload)?,
             Command::SetVersioning(versioning) => self.set_versioning(versioning)?,
             Command::SetLock(lock) => self.set_lock(lock)?,

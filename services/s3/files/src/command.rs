@@ -8,11 +8,12 @@ use bytes::Bytes;
 use quorate_protocol::layout;
 use quorate_volumes::BlobId;
 
-use crate::backup::{Import, Imported};
+use crate::backup::{Import, Imported, Saved};
 use crate::error::Error;
 use crate::lifecycle::Rule;
 use crate::lock::{Clearance, Lock, Retention};
 use crate::object::{Attributes, Checksum, Content, Part, VersionId, Versioning};
+use crate::system::PLAIN_PARTS;
 
 /// A condition on a key's latest version. A delete marker counts as no object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -263,6 +264,19 @@ pub enum Command {
     OpenAs {
         group: u32,
     },
+    /// Gives an upload this value of [`ENCRYPTION`](crate::system::ENCRYPTION), unless it has one. The part
+    /// of a `PutPart` then still counts as plaintext. This and the following command need level 8.
+    EncryptUpload {
+        key: String,
+        upload: u64,
+        encryption: String,
+    },
+    /// Like `PutPart`, for a part that is encrypted with the key from `EncryptUpload`.
+    PutEncryptedPart {
+        key: String,
+        upload: u64,
+        part: Part,
+    },
 }
 
 impl Command {
@@ -287,6 +301,7 @@ impl Command {
                 | Command::DeleteEach(_)
                 | Command::BeginUpload { .. }
                 | Command::PutPart { .. }
+                | Command::PutEncryptedPart { .. }
                 | Command::Complete(_)
                 | Command::Open
                 | Command::OpenAs { .. }
@@ -310,6 +325,19 @@ impl Command {
         }
     }
 
+    /// Returns true if a replica of release 0.5 would not apply the command correctly.
+    pub(crate) fn needs_level_8(&self) -> bool {
+        let has_plain_parts = |item: &Saved| match item {
+            Saved::Version { object, .. } => object.attributes.system(PLAIN_PARTS).is_some(),
+            _ => false,
+        };
+        match self {
+            Command::EncryptUpload { .. } | Command::PutEncryptedPart { .. } => true,
+            Command::Import { step: Import::Page { items, .. }, .. } => items.iter().any(has_plain_parts),
+            _ => false,
+        }
+    }
+
     /// Returns true if the command may add data, and is therefore refused when disks are full. Locks and
     /// permissions can still be changed then.
     pub fn is_growth(&self) -> bool {
@@ -326,6 +354,7 @@ impl Command {
                 })
             }
             Command::Import { step, .. } => matches!(step, Import::Blob { .. } | Import::Page { .. }),
+            Command::PutEncryptedPart { .. } => true,
             command => {
                 matches!(
                     command,
@@ -430,6 +459,8 @@ layout!(enum Command "command of a bucket: unknown kind" {
     42 => SetQuota(bytes),
     43 => ChangeOnce { token, operations },
     44 => OpenAs { group },
+    45 => EncryptUpload { key, upload, encryption },
+    46 => PutEncryptedPart { key, upload, part },
 });
 layout!(struct Proposal { origin, request, time_ms, command });
 layout!(struct Changed { version, is_delete_marker, modified_ms, moved });

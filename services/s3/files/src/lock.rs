@@ -70,7 +70,7 @@ impl RetentionMode {
 }
 
 impl DefaultRetention {
-    pub(crate) fn starting_at(self, time_ms: u64) -> Retention {
+    pub fn starting_at(self, time_ms: u64) -> Retention {
         let days = match self.period {
             Period::Days(days) => days.into(),
             Period::Years(years) => days_in_years(time_ms / DAY_MS, years.into()),

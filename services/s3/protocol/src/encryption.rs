@@ -2,7 +2,8 @@
 
 mod headers;
 
-use quorate_files::{Attributes, Bucket, ObjectStore, levels};
+use quorate_files::system::ENCRYPTION;
+use quorate_files::{Attributes, Bucket, Command, ObjectStore, levels};
 use quorate_s3_encryption::{BucketDefault, Cipher, Envelope, Error, Key, Keyring, MasterKeys, Mode};
 use s3s::{S3Error, S3ErrorCode as Code, S3Result};
 
@@ -15,6 +16,8 @@ pub use headers::{AES256, OF_OBJECT, OF_SOURCE, SERVER_SIDE, customer_key, no_km
 pub enum Wanted {
     BucketDefault,
     BucketKey,
+    /// The bucket's key, for a copy of an encrypted object that asks for nothing.
+    Inherited,
     CustomerKey(Key),
 }
 
@@ -65,12 +68,34 @@ impl Encryption {
         let (mode, key) = match wanted {
             Wanted::BucketDefault => return self.by_default(bucket, attributes).await,
             Wanted::BucketKey => (Mode::Bucket, Box::pin(self.keyring.ensure_key(bucket)).await?),
+            Wanted::Inherited => match Box::pin(self.keyring.ensure_key(bucket)).await {
+                Err(Error::NoMasterKey) => return Err(Error::PlaintextCopy),
+                key => (Mode::Bucket, key?),
+            },
             Wanted::CustomerKey(_) if bucket.level() < levels::OBJECT_ENCRYPTION => {
                 return Err(Error::NotUpgraded);
             }
             Wanted::CustomerKey(key) => (Mode::Customer, key),
         };
         Cipher::create(mode, &key, attributes).map(Some)
+    }
+
+    /// Gives a key to an upload that has begun without one. Of concurrent calls the first wins, so the upload
+    /// must be read again.
+    pub(crate) async fn encrypt_upload(
+        &self,
+        bucket: &mut Bucket,
+        key: &str,
+        upload: u64,
+    ) -> Result<(), Error> {
+        if bucket.level() < levels::MIXED_UPLOADS {
+            return Err(Error::PlaintextUpload);
+        }
+        let mut attributes = Attributes::default();
+        self.create(bucket, Wanted::Inherited, &mut attributes).await?;
+        let encryption = attributes.system(ENCRYPTION).ok_or(Error::Damaged)?.into();
+        bucket.execute(Command::EncryptUpload { key: key.into(), upload, encryption }).await?;
+        Ok(())
     }
 
     /// Returns the cipher of an object or upload that was read through `bucket`. Fails if it is encrypted
@@ -114,7 +139,9 @@ impl<T> OrS3<T> for Result<T, Error> {
                 Error::NoMasterKey | Error::NotUpgraded => Code::NotImplemented,
                 // A retry may reach a member that has the key.
                 Error::MissingMasterKey(_) => Code::ServiceUnavailable,
-                Error::MissingCustomerKey => Code::InvalidRequest,
+                Error::MissingCustomerKey | Error::PlaintextCopy | Error::PlaintextUpload => {
+                    Code::InvalidRequest
+                }
                 Error::WrongCustomerKey => Code::AccessDenied,
                 _ => Code::InternalError,
             };

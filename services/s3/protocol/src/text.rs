@@ -138,10 +138,16 @@ pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap_or_default())
 }
 
+/// Returns a text in any script as a header's value, or `None` if it has a control character other than a
+/// tab. `HeaderValue`'s own conversions from text accept only ASCII.
+pub fn header_value(text: impl Into<String>) -> Option<HeaderValue> {
+    HeaderValue::try_from(text.into().into_bytes()).ok()
+}
+
 /// Sets a header, or omits it if HTTP cannot carry the value. A value that a client has supplied is never
 /// omitted, because it was validated when it arrived.
 pub fn set_header(headers: &mut HeaderMap, name: impl IntoHeaderName, value: impl Into<String>) {
-    if let Ok(value) = HeaderValue::try_from(value.into()) {
+    if let Some(value) = header_value(value) {
         headers.insert(name, value);
     }
 }

@@ -204,6 +204,88 @@ fn a_marked_text_is_in_no_file_of_a_member_or_a_backup() {
     }
 }
 
+/// Starts a member that serves S3 over TLS, and returns it with a client.
+fn with_tls(office: &Office, flags: &[String]) -> (Store, Client) {
+    office.server();
+    let mut setup = Setup { s3_scheme: Some("https"), ..Store::setup(1, "raft") };
+    setup.flags.extend(office.flags(&[("cert-file", "server.pem"), ("key-file", "server.key")]));
+    setup.flags.extend_from_slice(flags);
+    let store = Store { cluster: Cluster::start(setup) };
+    store.cluster.create_s3_key(0);
+    let settings = ClientSettings { protocols: &["http/1.1"], ..office.trusting(None) };
+    let mut client =
+        store.cluster.s3(0).with_tls(quorate_tls::Client::new(settings).expect("settings").config());
+    client.create_bucket(BUCKET).expect("a bucket");
+    (store, client)
+}
+
+fn copy_of_customer<'a>(key: &str) -> Request<'a> {
+    with_key(request("PUT", key), OF_SOURCE, KEY).header(SOURCE, "bucket/customer")
+}
+
+#[test]
+fn no_copy_of_an_encrypted_object_is_stored_as_plaintext() {
+    let office = Office::new();
+    let (store, mut client) = with_tls(&office, &[write_keys(&office.path("master.key"), &[1])]);
+    let client = &mut client;
+    let data = SECRET.repeat(9_000).into_bytes();
+    send(client, request("PUT", "source").header(SERVER_SIDE, "AES256").body(&data));
+    send(client, with_key(request("PUT", "customer"), SERVER_SIDE, KEY).body(&data));
+    let copy = |key| request("PUT", key).header(SOURCE, "bucket/source");
+    upload(client, "parts", request("POST", "parts"), copy("parts"));
+    upload(client, "customer-parts", request("POST", "customer-parts"), copy_of_customer("customer-parts"));
+    send(client, copy_of_customer("whole"));
+
+    let plain = CONTROL.repeat(310_000).into_bytes();
+    let id = send(client, request("POST", "mixed").query("uploads", "")).element("UploadId").expect("an id");
+    let mut list = String::new();
+    for (number, part) in [("1", request("PUT", "mixed").body(&plain)), ("2", copy("mixed"))] {
+        let part = send(client, part.query("partNumber", number).query("uploadId", &id));
+        let etag = part.element("ETag").unwrap_or_else(|| part.etag().into());
+        list += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
+    }
+    let list = format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>");
+    send(client, request("POST", "mixed").query("uploadId", &id).body(list.as_bytes()));
+    send(client, request("PUT", "unmixed").header(SOURCE, "bucket/mixed"));
+
+    let backup = store.cluster.home().join("backups");
+    let folder = backup.to_str().expect("a path");
+    store.cluster.ok(0, &["backup", folder]);
+    store.cluster.ok(0, &["restore", folder, "--only", BUCKET, "--as=restored"]);
+    assert!(!files_with(store.cluster.home(), CONTROL).is_empty());
+    assert_eq!(files_with(store.cluster.home(), SECRET), "");
+    let both = [&plain[..], &data].concat();
+    for (key, bytes, encryption) in [
+        ("parts", &data, Some("AES256")),
+        ("customer-parts", &data, Some("AES256")),
+        ("whole", &data, Some("AES256")),
+        ("mixed", &both, None),
+        ("unmixed", &both, Some("AES256")),
+    ] {
+        let read = send(client, Request::new("GET", &format!("/restored/{key}")));
+        assert!(read.body == *bytes && read.header(SERVER_SIDE) == encryption, "{key}");
+    }
+    let seam = plain.len() - 9..plain.len() + 9;
+    assert_eq!(
+        client.get_range(BUCKET, "mixed", seam.start as u64..seam.end as u64).expect("read"),
+        both[seam]
+    );
+}
+
+#[test]
+fn without_a_master_key_a_copy_of_an_encrypted_object_needs_a_customers_key() {
+    let office = Office::new();
+    let (_store, mut client) = with_tls(&office, &[]);
+    let client = &mut client;
+    send(client, with_key(request("PUT", "customer"), SERVER_SIDE, KEY).body(SECRET.as_bytes()));
+    let id = send(client, request("POST", "copy").query("uploads", "")).element("UploadId").expect("an id");
+    let part = copy_of_customer("copy").query("partNumber", "1").query("uploadId", &id);
+    for copy in [copy_of_customer("copy"), part] {
+        refused(client, copy, 400, "must be encrypted");
+    }
+    send(client, with_key(copy_of_customer("copy"), SERVER_SIDE, OTHER_KEY));
+}
+
 fn restart_with(cluster: &mut Cluster, at: usize, keys: &[u8]) {
     cluster.stop(at);
     let flag = write_keys(&cluster.home().join(format!("{at}.key")), keys);

@@ -4,7 +4,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use quorate_harness::s3::{Request, Response};
+use quorate_harness::s3::{Client, Request, Response};
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use super::store::{BUCKET, INLINE_BYTES, Store, content};
@@ -127,4 +127,43 @@ fn a_locked_version_survives_everything() {
         send(&restored, &at("GET", "").query("object-lock", "")).element("Days").as_deref(),
         Some("30")
     );
+}
+
+#[test]
+fn a_key_that_may_only_write_weakens_no_lock() {
+    const SECRET: &str = "the-secret-of-the-writer";
+    let store = Store::of(Cluster::start(Store::setup(1, "raft")));
+    let words = ["files", "key", "create", "writer", "--write", BUCKET, "--id", "WRITER", "--secret", SECRET];
+    store.cluster.ok(0, &words);
+    let mut writer = Client::new(store.cluster.s3_port(0), "WRITER", SECRET);
+    let mut status = |request: &Request| match writer.send(request) {
+        Ok(answer) => Some(answer.status),
+        Err(failure) => failure.status(),
+    };
+    let hundred_years = LOCK.replace("<Days>30</Days>", "<Years>100</Years>");
+    for (setting, text) in [("versioning", VERSIONING), ("object-lock", hundred_years.as_str())] {
+        succeeds(&store, &at("PUT", "").query(setting, "").body(text.as_bytes()));
+    }
+    let hold = |text: &'static str| at("PUT", "/k").query("legal-hold", "").body(text.as_bytes());
+    let locked = |request: Request<'static>, mode, year: u32| {
+        request
+            .header("x-amz-object-lock-mode", mode)
+            .header("x-amz-object-lock-retain-until-date", &format!("{year}-01-01T00:00:00Z"))
+    };
+    assert_eq!(status(&locked(at("PUT", "/k"), "COMPLIANCE", 3000)), Some(200));
+    assert_eq!(status(&hold("<LegalHold><Status>ON</Status></LegalHold>")), Some(200));
+
+    let weakening = [
+        hold("<LegalHold><Status>OFF</Status></LegalHold>"),
+        locked(at("PUT", "/short"), "COMPLIANCE", 2100),
+        locked(at("PUT", "/mild"), "GOVERNANCE", 3000),
+        locked(at("PUT", "/copy").header("x-amz-copy-source", "bucket/k"), "COMPLIANCE", 2100),
+        locked(at("POST", "/parts").query("uploads", ""), "COMPLIANCE", 2100),
+    ];
+    assert_eq!(weakening.each_ref().map(&mut status), [Some(403); 5]);
+    weakening.iter().for_each(|request| _ = succeeds(&store, request));
+    let policy = r#"{"Statement": [{"Effect": "Allow", "Principal": {"AWS": "WRITER"},
+        "Action": ["s3:PutObjectLegalHold", "s3:PutObjectRetention"], "Resource": "arn:aws:s3:::bucket/*"}]}"#;
+    succeeds(&store, &at("PUT", "").query("policy", "").body(policy.as_bytes()));
+    assert_eq!(weakening.each_ref().map(&mut status), [Some(200); 5]);
 }

@@ -119,7 +119,7 @@ async fn next_part(parts: &mut Parts) -> Result<Option<pb::ObjectPutRequest>, St
 
 /// Validates the key, size and content type of an upload, before any of its bytes are stored.
 fn check_upload(first: &pb::ObjectPutRequest) -> Result<(), Status> {
-    let is_header = |text: &str| text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
+    let is_header = |text: &str| !text.contains(char::is_control);
     if !(1..=MAX_KEY_BYTES).contains(&first.key.len()) {
         Err(status_of(Error::InvalidKey))
     } else if first.size > MAX_PUT_BYTES {
@@ -127,7 +127,7 @@ fn check_upload(first: &pb::ObjectPutRequest) -> Result<(), Status> {
     } else if first.content_type.len() > MAX_CONTENT_TYPE_BYTES || !is_header(&first.content_type) {
         let limit = MAX_CONTENT_TYPE_BYTES;
         Err(Status::invalid_argument(format!(
-            "quorate: a content type has up to {limit} characters of ASCII"
+            "quorate: a content type has up to {limit} bytes, and no control characters"
         )))
     } else {
         Ok(())

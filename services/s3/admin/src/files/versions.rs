@@ -35,7 +35,7 @@ fn attribute((name, value): &(String, String)) -> pb::ObjectAttribute {
 
 pub(super) fn metadata(key: String, Object { summary, attributes, .. }: Object) -> pb::ObjectHeadResponse {
     let retention = attributes.retention();
-    let encryption = match Mode::of(&attributes) {
+    let encryption = match Mode::of_whole(&attributes) {
         None => "",
         Some(Mode::Bucket) => "SSE-S3",
         Some(Mode::Customer) => "SSE-C",

@@ -3,7 +3,11 @@
 //!
 //! A part is dropped only when a command replaces it or ends its upload. A request to complete the upload
 //! succeeds only if every part in the request still has the ETag that the client gives for it.
+//!
+//! An upload can get a key after it has begun. Parts that are stored or in transit by then stay plaintext,
+//! and [`PLAIN_PARTS`] names them.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::change::Change;
@@ -12,6 +16,7 @@ use super::versions::check_key;
 use crate::command::{Changed, Completion, NewObject};
 use crate::error::Error;
 use crate::object::{Attributes, Content, Object, Part, Upload};
+use crate::system::{ENCRYPTION, MAX_PARTS, PLAIN_PARTS};
 
 impl Change<'_> {
     pub fn begin_upload(&mut self, name: &str, attributes: Attributes) -> Result<u64, Error> {
@@ -21,8 +26,33 @@ impl Change<'_> {
         Ok(upload.id)
     }
 
-    pub fn put_part(&mut self, name: &str, upload: u64, part: Part) -> Result<(), Error> {
-        self.get::<Upload>(&keys::upload(name.as_bytes(), upload))?.ok_or(Error::NoSuchUpload)?;
+    pub fn encrypt_upload(&mut self, name: &str, id: u64, encryption: String) -> Result<(), Error> {
+        let key = keys::upload(name.as_bytes(), id);
+        let mut upload: Upload = self.get(&key)?.ok_or(Error::NoSuchUpload)?;
+        if upload.attributes.system(ENCRYPTION).is_some() {
+            return Ok(());
+        }
+        upload.attributes.set_system(ENCRYPTION, Some(encryption));
+        upload.attributes.set_system(PLAIN_PARTS, Some(String::new()));
+        for key in self.keys(&keys::parts(id), usize::MAX) {
+            let part: Part = self.get(&key)?.ok_or(Error::Damaged)?;
+            upload.attributes.set_part_plain(checked_number(&part)?, true);
+        }
+        self.put(key, &upload);
+        Ok(())
+    }
+
+    /// `has_late_key` says that the part is encrypted with the key from `encrypt_upload`.
+    pub fn put_part(&mut self, name: &str, upload: u64, part: Part, has_late_key: bool) -> Result<(), Error> {
+        let upload_key = keys::upload(name.as_bytes(), upload);
+        let mut begun: Upload = self.get(&upload_key)?.ok_or(Error::NoSuchUpload)?;
+        let attributes = &mut begun.attributes;
+        if attributes.system(PLAIN_PARTS).is_some()
+            && attributes.is_part_encrypted(part.number) != has_late_key
+        {
+            attributes.set_part_plain(checked_number(&part)?, !has_late_key);
+            self.put(upload_key, &begun);
+        }
         let key = keys::part(upload, part.number);
         if let Some(old) = self.get::<Part>(&key)? {
             self.refer(&[old.blob], -1);
@@ -68,4 +98,8 @@ impl Change<'_> {
         let object = NewObject { etag, attributes, content: Content::Parts { upload, blobs } };
         self.write(key.as_bytes(), Some(object), &condition)
     }
+}
+
+fn checked_number(part: &Part) -> Result<u32, Error> {
+    Some(part.number).filter(|number| *number <= MAX_PARTS).ok_or(Error::InvalidPart)
 }

@@ -325,7 +325,9 @@ impl Bucket {
     }
 
     pub async fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
-        if self.level() < levels::BUCKET_COMMANDS && command.needs_level_6() {
+        if (self.level() < levels::BUCKET_COMMANDS && command.needs_level_6())
+            || (self.level() < levels::MIXED_UPLOADS && command.needs_level_8())
+        {
             return Err(Error::NotAllUpgraded);
         }
         if command.is_growth() && self.entry().is_some_and(|group| !self.store.volumes.has_space_in(&group)) {

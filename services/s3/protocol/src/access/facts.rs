@@ -5,7 +5,8 @@
 //! operation does not describe the object that it reads or writes, the worst case is assumed.
 
 use http::HeaderMap;
-use quorate_files::{Attributes, Condition, Object, VersionId, system};
+use quorate_files::{Attributes, Condition, Object, VersionId};
+use quorate_s3_encryption::Mode;
 use quorate_s3_policy::{Fact, Key, parse_date_ms};
 
 use super::acl::{ALL_USERS, Acl};
@@ -123,7 +124,7 @@ impl Facts {
         if Acl::of_object(attributes).is_public() {
             self.set_acl(Acl::PublicRead);
         }
-        if attributes.system(system::ENCRYPTION).is_some() {
+        if Mode::of_whole(attributes).is_some() {
             let key = if is_by_customer(attributes) { Key::CustomerAlgorithm } else { Key::Encryption };
             self.set(key, Fact::one("AES256"));
         }

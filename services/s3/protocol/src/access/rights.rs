@@ -27,6 +27,8 @@ pub struct Rights<'a> {
     pub(super) object_acl: Option<Acl>,
     /// If true, facts that are not known yet count in the caller's favour, because an exact check follows.
     is_preliminary: bool,
+    /// True if the request lifts a legal hold, or undercuts the bucket's default retention.
+    is_weakening: bool,
     /// The bucket's versioning state. It is read at most once, and only if a denial depends on it.
     pub(super) versioning: Arc<OnceLock<Versioning>>,
 }
@@ -49,12 +51,23 @@ impl<'a> Rights<'a> {
             facts,
             object_acl: None,
             is_preliminary: false,
+            is_weakening: false,
             versioning: Arc::default(),
         }
     }
 
     pub(super) fn preliminary(&self) -> Self {
         Rights { is_preliminary: true, ..self.clone() }
+    }
+
+    /// Returns the rights for a change of a lock. If that weakens it, the grant `write` does not suffice: a
+    /// lock protects against those who may write.
+    pub fn weakening(&self, is_weakening: bool) -> Self {
+        Rights { is_weakening, ..self.clone() }
+    }
+
+    fn weakens_lock(&self, action: Action) -> bool {
+        self.is_weakening && matches!(action, Action::PutObjectLegalHold | Action::PutObjectRetention)
     }
 
     fn access(&self) -> Option<Access> {
@@ -95,7 +108,7 @@ impl<'a> Rights<'a> {
     }
 
     fn is_allowed(&self, action: Action, on: Resource) -> bool {
-        self.access() >= Some(action.access())
+        self.access() >= Some(if self.weakens_lock(action) { Access::Admin } else { action.access() })
             || self.acl_allows(action)
             || self.policy_says(Effect::Allow, action, on, false)
     }
@@ -131,11 +144,17 @@ impl<'a> Rights<'a> {
             .key
             .as_ref()
             .map_or("a request without a signature".into(), |key| format!("the key {}", key.id));
+        let why = match self.weakens_lock(action) {
+            true => ": weakening a lock takes the grant admin, or a policy that allows it",
+            false => "",
+        };
         let action = action.name();
         let bucket = self.bucket;
         match on {
             Resource::Bucket => s3_error!(AccessDenied, "{who} may not do {action} on {bucket}"),
-            Resource::Object(key) => s3_error!(AccessDenied, "{who} may not do {action} on {bucket}/{key}"),
+            Resource::Object(key) => {
+                s3_error!(AccessDenied, "{who} may not do {action} on {bucket}/{key}{why}")
+            }
             Resource::Folder(prefix) => {
                 s3_error!(AccessDenied, "{who} may not do {action} on {bucket}/{prefix}*")
             }

@@ -123,9 +123,11 @@ impl Plan {
 }
 
 /// Returns true if a copy within a bucket can reuse its source's stored bytes: both have the same encryption
-/// mode, and do not use a customer's key (SSE-C).
+/// mode for all their bytes, and do not use a customer's key (SSE-C).
 fn can_share(source: &Attributes, copy: &Attributes) -> bool {
-    Mode::of(source) == Mode::of(copy) && !is_by_customer(source)
+    Mode::of(source) == Mode::of(copy)
+        && Mode::of(source) == Mode::of_whole(source)
+        && !is_by_customer(source)
 }
 
 /// Returns an object that has the content of `source`, and the attributes that belong to that content.
@@ -229,7 +231,7 @@ impl Call<'_> {
         }
         let wanted = match encryption::wanted(&self.headers, self.is_tls())? {
             // Keep the copy encrypted. All of Amazon's buckets encrypt by default, so clients expect that.
-            Wanted::BucketDefault if Mode::of(old) == Some(Mode::Bucket) => Wanted::BucketKey,
+            Wanted::BucketDefault if Mode::of(old).is_some() => Wanted::Inherited,
             wanted => wanted,
         };
         let write =
@@ -340,12 +342,17 @@ impl Call<'_> {
     pub async fn upload_part_copy(&self, target: &Target) -> S3Result<S3Response<Body>> {
         let of = PartOf::parse(target)?;
         let (source, cipher, at) = self.source().await?;
-        let upload = self.begin_part(&target.bucket, &of, Some((&*at.bucket, &*at.key))).await?;
+        let from = Some((&*at.bucket, &*at.key));
+        let upload = match cipher.is_some() {
+            true => self.begin_encrypted_part(&target.bucket, &of, from).await?,
+            false => self.begin_part(&target.bucket, &of, from).await?,
+        };
         let range = source_range(self.optional(SOURCE_RANGE), source.object.summary.size)?;
         let sink = of.sink(&upload, range.end - range.start, Verifier::default())?;
         let transfer = Transfer::new(&source, cipher, range, sink)?;
+        let mode = Mode::of(&upload.attributes);
         let work = async move {
-            let part = of.commit(transfer.run().await?).await?;
+            let part = of.commit(&upload.attributes, transfer.run().await?).await?;
             let mut result = dto::CopyPartResult {
                 e_tag: Some(ETag::Strong(part.etag)),
                 last_modified: Some(std::time::SystemTime::now().into()),
@@ -355,7 +362,7 @@ impl Call<'_> {
             answer(&result)
         };
         let mut response = keep_alive(work, self.extensions.clone(), tokio::time::sleep(SILENCE)).await?;
-        encryption::set_headers(&mut response.headers, Mode::of(&upload.attributes), &self.headers);
+        encryption::set_headers(&mut response.headers, mode, &self.headers);
         Ok(with_header(response, SOURCE_VERSION, source.version_id))
     }
 }

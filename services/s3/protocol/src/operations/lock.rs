@@ -19,7 +19,7 @@ use super::checked::Checked;
 use crate::access::Rights;
 use crate::action::{Action, Resource};
 use crate::error::{Detailed, OrS3, custom, invalid_argument};
-use crate::request::Target;
+use crate::request::{MAX_SKEW_SECONDS, Target};
 use crate::text::{header, parse_version, set_header, timestamp};
 
 const PREFIX: &str = "x-amz-object-lock-";
@@ -114,8 +114,16 @@ fn describe_rule(default: DefaultRetention) -> dto::ObjectLockRule {
     dto::ObjectLockRule { default_retention: Some(dto::DefaultRetention { mode, days, years }) }
 }
 
-async fn require_lock(bucket: &mut Bucket) -> S3Result {
-    bucket.lock().await.or_s3()?.map(drop).ok_or(Error::NoLock).or_s3()
+/// Returns true if a new version would be locked for less time or less strictly than by default. A client
+/// that computes the same date may have a slow clock.
+fn undercuts(retention: Retention, default: DefaultRetention, now_ms: u64) -> bool {
+    let least = default.starting_at(now_ms.saturating_sub(u64::from(MAX_SKEW_SECONDS) * 1000));
+    retention.until_ms < least.until_ms
+        || (retention.mode == RetentionMode::Governance && least.mode == RetentionMode::Compliance)
+}
+
+async fn require_lock(bucket: &mut Bucket) -> S3Result<Lock> {
+    bucket.lock().await.or_s3()?.ok_or(Error::NoLock).or_s3()
 }
 
 /// Checks that the request names a version that can have a lock. The bucket checks that too, but does not
@@ -200,12 +208,17 @@ impl Call<'_> {
         let retention = retention_of_headers(headers)?;
         let status = |text| parse_status(text).ok_or_else(|| invalid(HOLD, text, "must be ON or OFF"));
         let hold = header(headers, HOLD).map(status).transpose()?;
-        if retention.is_some() || hold.is_some() {
-            require_lock(bucket).await?;
-        }
+        let default = match retention.is_some() || hold.is_some() {
+            true => require_lock(bucket).await?.default,
+            false => None,
+        };
         if let Some(retention) = retention {
             rights.check(Action::PutObjectRetention, Resource::Object(key))?;
-            check_future(UNTIL, retention, bucket.reached_ms().await.or_s3()?)?;
+            let now_ms = bucket.reached_ms().await.or_s3()?;
+            check_future(UNTIL, retention, now_ms)?;
+            if default.is_some_and(|default| undercuts(retention, default, now_ms)) {
+                rights.weakening(true).check(Action::PutObjectRetention, Resource::Object(key))?;
+            }
         }
         if hold.is_some() {
             rights.check(Action::PutObjectLegalHold, Resource::Object(key))?;
@@ -305,7 +318,7 @@ impl Call<'_> {
         let key = &target.key;
         let version = parse_version(target.parameter("versionId"))?;
         let rights = self.gate.rights(self.caller(), &target.bucket).await?;
-        let rights = rights.locking(None, None, Some(status_text(is_on)));
+        let rights = rights.locking(None, None, Some(status_text(is_on))).weakening(!is_on);
         let (mut bucket, checks) = rights.check_change(Action::PutObjectLegalHold, key, version).await?;
         check_lockable(&mut bucket, key, version).await?;
         let operation = Operation::SetLegalHold { key: key.clone(), version, is_on };

@@ -6,9 +6,9 @@
 
 mod completion;
 
-use quorate_files::system::PARTS;
+use quorate_files::system::{MAX_PARTS, PARTS, PLAIN_PARTS};
 use quorate_files::{Attributes, Checksum, Command, Error, Outcome, Part, levels};
-use quorate_s3_encryption::{Cipher, Mode, part_size};
+use quorate_s3_encryption::{Cipher, Mode};
 use s3s::dto::{self, ChecksumAlgorithm, ChecksumType, CreateMultipartUploadOutput, ETag};
 use s3s::dto::{AbortMultipartUploadInput, AbortMultipartUploadOutput, ListPartsInput, ListPartsOutput};
 use s3s::{Body, S3Response, S3Result, s3_error};
@@ -26,8 +26,6 @@ use crate::encryption::{self, Wanted, is_by_customer};
 use crate::error::{OrS3, from_files, invalid_argument};
 use crate::request::Target;
 use crate::text::{http_date, id_text, parse_id, timestamp};
-
-const MAX_PARTS: u32 = 10_000;
 
 pub fn part_number(text: &str) -> S3Result<u32> {
     let number = text.parse().ok().filter(|number| (1..=MAX_PARTS).contains(number));
@@ -81,11 +79,17 @@ impl PartOf {
         upload.sink(self.number, Some(size), verifier)
     }
 
-    pub async fn commit(self, Verified { writer, etag, checksum }: Verified) -> S3Result<Part> {
+    /// `upload` has the attributes with which the part's [`sink`](Self::sink) was made.
+    pub async fn commit(self, upload: &Attributes, verified: Verified) -> S3Result<Part> {
+        let Verified { writer, etag, checksum } = verified;
+        let has_late_key = upload.system(PLAIN_PARTS).is_some();
         let (mut bucket, blob) = writer.finish_part().await.or_s3()?;
         let part = Part { number: self.number, modified_ms: 0, etag, checksum, blob };
-        let command =
-            Command::PutPart { key: self.key, upload: upload_id(&self.upload_id)?, part: part.clone() };
+        let upload = upload_id(&self.upload_id)?;
+        let command = match has_late_key {
+            true => Command::PutEncryptedPart { key: self.key, upload, part: part.clone() },
+            false => Command::PutPart { key: self.key, upload, part: part.clone() },
+        };
         bucket.execute(command).await.or_s3()?;
         Ok(Part { checksum: without_default(&part), ..part })
     }
@@ -96,7 +100,7 @@ impl Call<'_> {
     /// Returns the cipher if they have a customer's key.
     fn check_upload_key(&self, upload: &Attributes) -> S3Result<Option<Cipher>> {
         let differs = || s3_error!(InvalidRequest, "the upload was begun with a different encryption or key");
-        match (encryption::wanted(&self.headers, self.is_tls())?, Mode::of(upload)) {
+        match (encryption::wanted(&self.headers, self.is_tls())?, Mode::of_whole(upload)) {
             (Wanted::BucketDefault, _) | (Wanted::BucketKey, Some(Mode::Bucket)) => Ok(None),
             (Wanted::CustomerKey(key), Some(Mode::Customer)) => {
                 Cipher::open(&key, upload).map(Some).map_err(|_| differs())
@@ -160,12 +164,31 @@ impl Call<'_> {
         Ok(Destination { bucket, attributes, cipher })
     }
 
+    /// Like `begin_part`, for a part that is copied from an encrypted object. Clients begin the upload of a
+    /// copy without naming its source, so it may have no key yet.
+    pub(super) async fn begin_encrypted_part(
+        &self,
+        bucket: &str,
+        of: &PartOf,
+        source: Option<(&str, &str)>,
+    ) -> S3Result<Destination> {
+        let mut upload = self.begin_part(bucket, of, source).await?;
+        if upload.cipher.is_some() {
+            return Ok(upload);
+        }
+        let id = upload_id(&of.upload_id)?;
+        self.gate.encryption.encrypt_upload(&mut upload.bucket, &of.key, id).await.or_s3()?;
+        let upload = self.begin_part(bucket, of, source).await?;
+        // The bucket may have been replaced by another of the same name.
+        if upload.cipher.is_some() { Ok(upload) } else { Err(from_files(Error::NoSuchUpload)) }
+    }
+
     pub async fn upload_part(&self, target: &Target, body: Body) -> S3Result<S3Response<Body>> {
         let of = PartOf::parse(target)?;
         let size = self.announced_size()?;
         let upload = self.begin_part(&target.bucket, &of, None).await?;
         let sink = of.sink(&upload, size, Verifier::new(&self.headers)?)?;
-        let part = of.commit(self.receive(body, sink).await?).await?;
+        let part = of.commit(&upload.attributes, self.receive(body, sink).await?).await?;
         let mut response = S3Response::new(Body::empty());
         set_version_headers(&mut response.headers, &part.etag, None);
         set_checksum_headers(&mut response.headers, part.checksum.as_ref());
@@ -190,7 +213,7 @@ impl Call<'_> {
         let describe = |part: &Part| {
             let mut described = dto::Part {
                 part_number: Some(part.number.cast_signed()),
-                size: Some(part_size(&upload.attributes, &part.blob).cast_signed()),
+                size: Some(upload.attributes.part_size(part.number, part.blob.size).cast_signed()),
                 last_modified: Some(timestamp(part.modified_ms)),
                 e_tag: Some(ETag::Strong(part.etag.clone())),
                 ..Default::default()

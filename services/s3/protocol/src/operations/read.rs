@@ -18,7 +18,7 @@ use crate::conditions::{self, OF_READ};
 use crate::encryption;
 use crate::error::{Detailed, custom};
 use crate::request::Target;
-use crate::text::{http_date, set_header, timestamp};
+use crate::text::{header_value, http_date, set_header, timestamp};
 
 /// The bytes that a read asks for.
 struct Selection {
@@ -92,7 +92,7 @@ impl Call<'_> {
             set_checksum_headers(headers, Some(&selected));
             set_header(headers, "x-amz-checksum-type", kind_of(whole));
         }
-        encryption::set_headers(headers, Mode::of(attributes), &self.headers);
+        encryption::set_headers(headers, Mode::of_whole(attributes), &self.headers);
         lock::set_headers(headers, &rights.on_record(&object), key, attributes);
         if version.is_none() {
             let modified_ms = Some(summary.modified_ms);
@@ -127,8 +127,8 @@ impl Call<'_> {
             if !self.caller().is_signed() {
                 return Err(s3_error!(InvalidRequest, "{parameter} needs a signature"));
             }
-            let invalid = |_| s3_error!(InvalidArgument, "{parameter} has a control character");
-            headers.insert(name, HeaderValue::try_from(value).map_err(invalid)?);
+            let invalid = || s3_error!(InvalidArgument, "{parameter} has a control character");
+            headers.insert(name, header_value(value).ok_or_else(invalid)?);
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName};
 use quorate_files::{Attributes, Bucket, Checksum, Condition, Content, Error, NewObject, Operation};
 use quorate_s3_encryption::{Cipher, Mode, Writer};
 use s3s::{Body, S3Error, S3Response, S3Result, StdError, s3_error};
@@ -18,7 +18,7 @@ use crate::conditions::of_write_headers;
 use crate::encryption::{self, Wanted, is_by_customer};
 use crate::error::{Detailed, OrS3, from_files};
 use crate::request::{Target, sha256_mismatch};
-use crate::text::{header, uploaded_version};
+use crate::text::{header, header_value, uploaded_version};
 
 /// The maximum size of one PUT, of one part, or of a copy that has to transfer the object's bytes.
 pub const MAX_PUT_BYTES: u64 = 5 << 30;
@@ -213,7 +213,7 @@ impl Call<'_> {
         attributes: &Attributes,
     ) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        encryption::set_headers(&mut headers, Mode::of(attributes), &self.headers);
+        encryption::set_headers(&mut headers, Mode::of_whole(attributes), &self.headers);
         self.set_expiration(&mut headers, bucket, key, size, None, &attributes.tags).await;
         headers
     }
@@ -291,8 +291,7 @@ pub fn as_headers(fields: Vec<(String, String)>) -> S3Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     for (name, value) in fields {
         let invalid = || s3_error!(InvalidArgument, "{name} cannot be a header with this value");
-        let (name, value) =
-            HeaderName::try_from(&name).ok().zip(HeaderValue::try_from(value).ok()).ok_or_else(invalid)?;
+        let (name, value) = HeaderName::try_from(&name).ok().zip(header_value(value)).ok_or_else(invalid)?;
         headers.try_insert(name, value).map_err(|_| invalid())?;
     }
     Ok(headers)

@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::stream;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use ring::hmac::{self, HMAC_SHA1_FOR_LEGACY_USE_ONLY, HMAC_SHA256};
@@ -28,7 +28,7 @@ use crate::MAX_PUT_BYTES;
 use crate::access::Gate;
 use crate::attributes::{METADATA_PREFIX, STANDARD_HEADERS};
 use crate::error::{Detailed, invalid_argument};
-use crate::text::{from_hex, percent_encode};
+use crate::text::{from_hex, header_value, percent_encode};
 use multipart::{MAX_FIELD_BYTES, MAX_TRAILING_BYTES, Reader, fields_too_large};
 
 pub const MAX_FORM_BYTES: u64 = MAX_PUT_BYTES + (MAX_FIELD_BYTES + MAX_TRAILING_BYTES) as u64;
@@ -204,7 +204,7 @@ impl Fields {
             };
             let invalid = || invalid_field(field, "cannot be a header with this value");
             let name = HeaderName::try_from(name).map_err(|_| invalid())?;
-            let value = HeaderValue::try_from(value).map_err(|_| invalid())?;
+            let value = header_value(value).ok_or_else(invalid)?;
             if headers.try_insert(name, value.clone()).map_err(|_| invalid())?.is_some_and(|it| it != value) {
                 return Err(invalid_field(field, "is there with two values"));
             }

@@ -5,7 +5,7 @@
 //! `x-amz-copy-source`. And it accepts a version 2 signature no matter how old the signature is.
 
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::{HeaderMap, HeaderName, Method};
 use s3s::{S3Result, s3_error};
 
 use super::headers::{check_headers, misplaced};
@@ -13,7 +13,7 @@ use super::names::{Subresource, is_lacking, operation};
 use super::signature::{amz_date, invalid_query};
 use super::target::{Kind, Target, XmlOperation};
 use crate::error::{Detailed, invalid_argument, with_headers};
-use crate::text::{header, parse_http_date, set_header};
+use crate::text::{header, header_value, parse_http_date, set_header};
 
 /// The account that S3 clients see as the owner of all buckets and objects.
 pub const OWNER: &str = "quorate";
@@ -286,7 +286,7 @@ pub(super) fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
         // Ignore that checksum.
         let is_placeholder = name == "x-amz-checksum-crc32" && value == "AAAAAA==";
         if name.strip_prefix("x-amz-").is_some_and(|rest| !OF_SIGNATURE.contains(&rest)) && !is_placeholder {
-            let (Ok(name), Ok(value)) = (HeaderName::try_from(&name), HeaderValue::try_from(value)) else {
+            let (Ok(name), Some(value)) = (HeaderName::try_from(&name), header_value(value)) else {
                 return Err(s3_error!(InvalidArgument, "the parameter {name} cannot be a header"));
             };
             let too_many = |_| s3_error!(InvalidArgument, "there are too many headers");

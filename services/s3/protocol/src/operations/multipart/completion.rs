@@ -3,7 +3,6 @@
 
 use quorate_files::{Attributes, Bucket, Checksum, Command, Completion, Content, Error, MAX_PAGE, Object};
 use quorate_files::{Outcome, Part, Upload};
-use quorate_s3_encryption::part_size;
 use s3s::dto::{self, ChecksumType, CompleteMultipartUploadInput, CompletedPart, ETag};
 use s3s::{Body, S3Response, S3Result, s3_error};
 
@@ -140,8 +139,8 @@ async fn all_parts(bucket: &mut Bucket, key: &str, id: u64) -> Result<(Upload, V
             bucket.parts(key, id, all.last().map_or(0, |it| it.number), MAX_PAGE).await?;
         all.extend(parts);
         if !has_more {
-            for Part { blob, .. } in &mut all {
-                blob.size = part_size(&upload.attributes, blob);
+            for Part { number, blob, .. } in &mut all {
+                blob.size = upload.attributes.part_size(*number, blob.size);
             }
             return Ok((upload, all));
         }
@@ -175,7 +174,9 @@ async fn assemble(
     let work = tokio::task::spawn_blocking(move || {
         let chosen = choose(&uploaded, &mut named)?;
         let checksum = check_whole(&upload, &chosen, &mut input)?;
-        Ok((Attributes { checksum, ..upload.attributes }, chosen.iter().map(|part| part.blob.size).sum()))
+        let mut attributes = Attributes { checksum, ..upload.attributes };
+        attributes.record_parts(&chosen);
+        Ok((attributes, chosen.iter().map(|part| part.blob.size).sum()))
     });
     work.await.map_err(|_| s3_error!(InternalError, "the parts could not be checked"))?
 }
