@@ -47,6 +47,7 @@ step simulate 200 --protocol files --nodes 6 --set files.has_erasure=1
 step simulate 20 --protocol topics --nodes 6 --set files.has_erasure=1
 step simulate 100 --protocol files --set files.has_paging=1,retain_entries=2,checkpoint_every=3
 step simulate 200 --protocol files --set files.has_block_index=1
+step simulate 20 --protocol files --nodes 6 --faults none --set files.has_lost_folders=1,files.has_erasure=1,files.dead_ms=3000
 step simulate 600 --protocol caches
 step simulate 600 --protocol shards
 step simulate 600 --protocol queues

@@ -25,6 +25,9 @@
 //!    It removes a fragment only after the same, or after the position's holder has confirmed it.
 //! 4. A reachable member is removed from the cluster only after a majority of the remaining replicas has
 //!    confirmed having each of that member's blocks.
+//! 5. Nothing is deleted on an absence that was not proven. Only its owner's list shows that a block is not
+//!    needed, and only a member that answers and can read all its packs shows that it has no piece. So while
+//!    an owner is silent, no move ends without its leaving members, and no retired volume is removed.
 #![no_std]
 #![forbid(unsafe_code)]
 

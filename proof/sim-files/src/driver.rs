@@ -269,6 +269,7 @@ impl FilesWorld {
                 env.transmit(place(from), place(to), frame(FILES, &*call), PacketState::Intact)
             }
             Order::Restart { member, power } => _ = nodes[place(member)].crash(power, RESTART_US, env),
+            Order::Stop { member, for_ms } => _ = nodes[place(member)].crash(false, for_ms * 1000, env),
             Order::Pause { member, until_ms } => {
                 nodes[place(member)].stall().paused_until = until_ms * 1000;
                 env.silent.insert(NodeId(member), env.now + SILENT_US..until_ms * 1000);

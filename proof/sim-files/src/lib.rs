@@ -11,7 +11,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `driver` | passes events from the nodes to the tasks, and requests from the tasks to the nodes |
-//! | `recovery` | the course of a run, and what must hold once the faults have ended |
+//! | `recovery`, `lost_folders` | the course of a run, and what must hold once the faults have ended |
 //! | `nemesis`, `status` | faults; the status that members report |
 //! | `removal`, `refounding` | removals without a drain; a new cluster that finds an old cluster's blocks |
 //! | `erasure` | changes of the erasure code, which `files.has_erasure=1` adds to this world |
@@ -35,6 +35,7 @@
 //! | PieceRight | every copy and fragment that is written has the bytes that follow from its block |
 //! | RepairEnds | once all blocks are complete in the cluster's form, a full comparison writes nothing |
 //! | RemovalSafe | removing a member that responds leaves every block on such a majority |
+//! | HolderKept | a member that is down and has needed pieces stays in the directory, and its removal is refused |
 //! | ForeignKept | a cluster removes no block that belongs to another cluster |
 //! | ExpiryDue | a version or upload expires only when its bucket's rules make it due, by the simulation's true time, whatever the members' clocks say |
 //! | LockHeld | by the true time, no command removes a locked version or weakens its retention, and a new version gets the whole default retention |
@@ -77,6 +78,7 @@ mod groups;
 mod growth;
 mod host;
 mod locks;
+mod lost_folders;
 mod member;
 mod nemesis;
 mod operator;

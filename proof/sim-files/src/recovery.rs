@@ -45,7 +45,11 @@ pub async fn direct(sim: Sim) {
     let reader = async { topic_clients?.await? }.await;
     let late_ms = sim.with(|world| world.late_until).saturating_sub(sim.runtime.now());
     sim.runtime.sleep(late_ms + sim.settings.store.timeout_ms.min(1_000)).await;
-    let verdict = recover(&sim).await;
+    let mut verdict = recover(&sim).await;
+    if verdict.is_ok() && sim.settings.store.has_lost_folders {
+        super::lost_folders::run(&sim).await;
+        verdict = recover(&sim).await;
+    }
     if let Some(reader) = reader {
         topics::clients::read_everything(reader).await;
     }
@@ -133,7 +137,7 @@ async fn check_repair_ends(sim: &Sim) -> Verdict {
     }
 }
 
-/// Restarts the members that could not read some entries of a pack file. A member retries such entries only
+/// Restarts the members that could not use some entries of a pack file. A member retries damaged entries only
 /// at its next start, and says so in its log.
 async fn restart_incomplete(sim: &Sim) {
     let incomplete = |world: &mut World| {
@@ -244,7 +248,7 @@ impl World {
         Ok(())
     }
 
-    fn check_replicas(&self) -> Verdict {
+    pub fn check_replicas(&self) -> Verdict {
         let directory = &self.view().directory;
         for (block, _) in self.named() {
             let target = directory.target_volume(block.volume).and_then(|id| directory.volume(id));
@@ -267,7 +271,7 @@ impl World {
         }
     }
 
-    fn check_handed_over(&self) -> Verdict {
+    pub fn check_handed_over(&self) -> Verdict {
         let is_in_place = |id: u64, piece: BlockId| {
             let block = self.block_of(piece);
             self.view().directory.target_volume(block.volume).and_then(|it| self.piece_at(id, block, it))

@@ -78,6 +78,11 @@ pub enum Order {
         member: u64,
         power: bool,
     },
+    /// Ends a member's process, and starts it again after this time.
+    Stop {
+        member: u64,
+        for_ms: u64,
+    },
     Pause {
         member: u64,
         until_ms: u64,

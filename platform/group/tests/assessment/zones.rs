@@ -39,6 +39,18 @@ fn a_stalled_move_is_reported_with_its_cause() {
 }
 
 #[test]
+fn a_volume_waits_for_its_stopped_holder_while_a_bucket_has_no_quorum() {
+    let mut cluster = Cluster::of(5);
+    cluster.create(GroupKind::Bucket, "b", &[5]);
+    let id = cluster.create(GroupKind::Volume, "0", &[1, 2, 3]);
+    cluster.change(&DirectoryChange::Place(vec![Placement { id, replicas: vec![1, 2, 4] }]));
+    cluster.stop(3);
+    assert!(cluster.0.stalled_moves(|_| 10).is_empty());
+    cluster.stop(5);
+    assert_eq!(cluster.0.stalled_moves(|_| 10), [(Obstacle::Down(3), 1)].into());
+}
+
+#[test]
 fn a_drain_that_waits_for_room_is_reported() {
     let mut cluster = Cluster::of(4);
     cluster.create(GroupKind::Keyspace, "a", &[1, 2, 3]);

@@ -2,7 +2,8 @@
 //!
 //! A retired volume gets no fragment on which anybody relies, since a [conversion](super::conversion) reads
 //! the directory before it removes the old form. A holder removes its fragment only once the new form is
-//! complete. So if all holders are empty, and none of them misses a fragment, nothing needs the volume.
+//! complete. So if all holders are empty, and none of them misses a fragment, nothing needs the volume. Only
+//! the owners' lists show that none is missed: a former holder that is away may have the last ones.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -118,6 +119,7 @@ impl Volumes {
                 && self.state(|state| {
                     state.complete.get(&volume.id) == Some(&volume.generation)
                         && !state.stale.doubts(volume.id)
+                        && state.silent_owners.is_empty()
                 })
                 && self.has_no_block_of(volume.id)
         });

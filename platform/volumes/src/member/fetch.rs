@@ -12,7 +12,8 @@
 //! There is one exception. An owner without a majority cannot list its blobs, which would hold up the move of
 //! every volume. So after a while, a volume's new replica stops waiting for the list, and copies all blocks
 //! of that owner from the volume's other members. Any garbage among these blocks is removed when the owner is
-//! available again.
+//! available again. Without the list, every block counts as needed, and any member may have the last piece of
+//! one. So the move ends only if all these members have answered, and all their blocks could be read.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -23,6 +24,7 @@ use core::ops::Bound::{Excluded, Unbounded};
 use quorate_directory::levels;
 
 use super::forms::{CENSUS_BLOCKS, Form};
+use super::moves::receivers;
 use super::owners::{OwnerHandle, in_all_forms, sources_of};
 use super::rounds::Rounds;
 use super::volumes::Volumes;
@@ -213,43 +215,41 @@ impl Volumes {
         self.state(|state| state.complete = complete);
     }
 
-    /// If this member is joining volume `id`, fetches every block of `owner` that the volume's other members
-    /// have. Used when the owner does not answer, and so cannot list its blobs. Leaving members are asked
-    /// only if they are alive.
+    /// If this member is among the [`receivers`] of volume `id`, fetches every block of `owner` that its
+    /// other members have. Used when the owner does not answer, and so cannot list its blobs.
+    ///
+    /// # Errors
+    /// Fails if a member does not answer, or a block cannot be read. The other blocks are fetched anyway.
     async fn copy_unlisted(&self, id: u32, owner: u32) -> Result<(), Error> {
         let own = self.host.member();
-        let form = Form::of(&self.host.directory(), id).filter(|form| form.entry.joining.contains(&own));
+        let form = Form::of(&self.host.directory(), id).filter(|form| receivers(&form.entry).contains(&own));
         let Some((position, form)) = form.and_then(|form| Some((form.position_of(own)?, form))) else {
             return Ok(());
         };
-        let volume = &form.entry;
         let mut result = Ok(());
-        let leaving = volume.leaving.iter().filter(|member| self.is_alive(**member));
-        for member in volume.replicas.iter().chain(leaving).filter(|member| **member != own) {
-            let mut from = Some(BlockId { bucket: owner, ..BlockId::first_of(id) });
-            while let Some(first) = from {
-                let Response::Blocks(mut blocks) = self.ask(*member, Request::Blocks(first)).await? else {
-                    return Err(Error::Unavailable);
-                };
-                from = blocks.last().map(|last| last.next());
-                blocks.iter_mut().for_each(|piece| *piece = form.piece(form.block(*piece), position));
-                blocks.dedup();
-                blocks.retain(|block| !self.host.has_block(*block));
-                let failed = self.fetch_all(blocks).await;
-                if !failed.is_empty() && !self.are_remnants(&form, failed).await {
-                    result = Err(Error::Unreadable);
-                }
-            }
+        for member in form.entry.replicas.iter().chain(&form.entry.leaving).filter(|member| **member != own) {
+            result = self.copy_from(*member, &form, position, owner).await.and(result);
         }
         result
     }
 
-    /// Returns true if these are fragments of blocks that nobody can read, as those of a half-swept blob.
-    async fn are_remnants(&self, form: &Form, pieces: Vec<BlockId>) -> bool {
-        let Some(coded) = &form.coded else { return false };
-        let blocks = Vec::from_iter(pieces.into_iter().map(|piece| form.block(piece)));
-        let census = self.census(Form::all(&self.host.directory(), coded.source), &blocks, None).await;
-        self.can_write() && census.is_unanimous() && blocks.iter().all(|block| census.spare(*block).is_none())
+    /// Fetches the piece at `position` for each of the owner's blocks of which `member` has a piece.
+    async fn copy_from(&self, member: u64, form: &Form, position: u8, owner: u32) -> Result<(), Error> {
+        let mut result = Ok(());
+        let mut from = Some(BlockId { bucket: owner, ..BlockId::first_of(form.entry.id) });
+        while let Some(first) = from {
+            let Response::Blocks(mut blocks) = self.ask(member, Request::Blocks(first)).await? else {
+                return Err(Error::Unavailable);
+            };
+            from = blocks.last().map(|last| last.next());
+            blocks.iter_mut().for_each(|piece| *piece = form.piece(form.block(*piece), position));
+            blocks.dedup();
+            blocks.retain(|block| !self.host.has_block(*block));
+            if !self.fetch_all(blocks).await.is_empty() {
+                result = Err(Error::Unreadable);
+            }
+        }
+        result
     }
 
     fn can_write(&self) -> bool {

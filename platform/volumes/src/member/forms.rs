@@ -100,17 +100,11 @@ struct Tally {
     counts: BTreeMap<BlockId, usize>,
     /// The holders that have answered, and lack some piece.
     lacking: BTreeSet<u64>,
-    has_silent_holder: bool,
 }
 
 impl Census {
     fn counts(&self, block: BlockId) -> impl Iterator<Item = (&Form, usize)> {
         self.0.iter().map(move |tally| (&tally.form, tally.counts.get(&block).copied().unwrap_or(0)))
-    }
-
-    /// Returns true if all holders have answered.
-    pub fn is_unanimous(&self) -> bool {
-        !self.0.iter().any(|tally| tally.has_silent_holder)
     }
 
     /// Returns how many more pieces a block can lose, or `None` if too few are confirmed to read it.
@@ -135,8 +129,7 @@ impl Volumes {
     pub(super) async fn census(&self, forms: Vec<Form>, blocks: &[BlockId], but: Option<u64>) -> Census {
         let mut census = Vec::new();
         for form in forms {
-            let mut tally =
-                Tally { form, counts: BTreeMap::new(), lacking: BTreeSet::new(), has_silent_holder: false };
+            let mut tally = Tally { form, counts: BTreeMap::new(), lacking: BTreeSet::new() };
             for blocks in blocks.chunks(CENSUS_BLOCKS) {
                 self.count_pieces(&mut tally, blocks, but).await;
             }
@@ -153,10 +146,7 @@ impl Volumes {
         };
         let asked = form.holders().filter(|(member, _)| Some(*member) != but).collect();
         for (member, answer) in for_each_concurrent(asked, form.width(), ask).await {
-            let Ok(Response::Blocks(lacking)) = answer else {
-                tally.has_silent_holder = true;
-                continue;
-            };
+            let Ok(Response::Blocks(lacking)) = answer else { continue };
             tally.lacking.extend((!lacking.is_empty()).then_some(member));
             let lacking = BTreeSet::from_iter(lacking.into_iter().map(|piece| form.block(piece)));
             for block in blocks.iter().filter(|block| !lacking.contains(block)) {
@@ -169,7 +159,7 @@ impl Volumes {
     /// whose conversion would complete it. They would otherwise go on waiting for that conversion.
     fn report_partial_stripes(&self, census: &Census, blocks: &[BlockId]) {
         let Some((copies, stripes)) = census.0.split_first() else { return };
-        for Tally { form, counts, lacking, .. } in stripes {
+        for Tally { form, counts, lacking } in stripes {
             let is_partial = |block: &&BlockId| {
                 !copies.counts.contains_key(block)
                     && counts.get(block).is_some_and(|count| *count < form.width())

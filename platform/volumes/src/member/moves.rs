@@ -33,6 +33,12 @@ const PAGE_BLOCKS: usize = 256;
 /// The number of blocks that are sent concurrently.
 const WINDOW: usize = 8;
 
+/// Returns the replicas that must have all blocks before a move can end without a hand-over: the new ones, or
+/// else those that stay.
+pub(super) fn receivers(volume: &DirectoryEntry) -> &[u64] {
+    if volume.joining.is_empty() && !volume.leaving.is_empty() { &volume.replicas } else { &volume.joining }
+}
+
 impl Volumes {
     /// Hands over the local blocks of each volume that this member no longer replicates. The blocks go to the
     /// volume's current replicas.
@@ -157,14 +163,15 @@ impl Volumes {
     /// Settles each move whose joining members have fetched their blocks, and whose leaving members have
     /// handed theirs over. Does not wait for a leaving member that is down or hangs: that member may be dead,
     /// and the new replicas have all blocks that the owners list. If the member comes back, it hands over its
-    /// blocks then.
+    /// blocks then. While an owner is silent, the new replicas [do not finish](super::fetch) without it.
     pub(super) async fn settle_moves(&self) {
         let directory = self.host.directory();
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
         let moving: Vec<&DirectoryEntry> = volumes.filter(|volume| !volume.is_settled()).collect();
         let mut parts: BTreeMap<u64, (Vec<u32>, Vec<u32>)> = BTreeMap::new();
         for volume in &moving {
-            for member in &volume.joining {
+            let has_absent = volume.leaving.iter().any(|member| !self.is_alive(*member));
+            for member in if has_absent { receivers(volume) } else { &volume.joining } {
                 parts.entry(*member).or_default().0.push(volume.id);
             }
             for member in volume.leaving.iter().filter(|member| self.is_alive(**member)) {

@@ -12,9 +12,11 @@
 //! No other member has the fragments of this member's positions. So one that has any must be drained first.
 //!
 //! A dead member cannot do this, but must still be removable. In that case this module only counts and
-//! reports the blocks that have neither a copy nor enough fragments on other members.
+//! reports the blocks that have neither a copy nor enough fragments on other members. That covers all
+//! volumes, since a member that was down during a move still has the blocks that it had before.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use quorate_directory::{DirectoryEntry, GroupKind, levels};
@@ -35,6 +37,9 @@ use crate::tasks::within;
 /// before etcd's clients time out. A member that needs more time must be drained first.
 const TIMEOUT_MS: u64 = 3_000;
 
+/// How long the members have for their reports, if that count has taken too long.
+const REPORT_TIMEOUT_MS: u64 = 1_000;
+
 /// How long a member refuses blocks after it has agreed to its removal, unless the removal is cancelled
 /// earlier. This is much longer than a membership change may take.
 const PAUSE_MS: u64 = 60_000;
@@ -50,8 +55,8 @@ pub struct Removal {
     /// The id of this attempt at removal, if the member was asked to stop accepting blocks. The id is needed
     /// to cancel the removal.
     attempt: Option<u64>,
-    /// The number of the member's blocks for which no other member has confirmed a copy; `None` if the blocks
-    /// could not be counted in time.
+    /// The number of blocks that the member may have, and for which no other member has confirmed a copy;
+    /// `None` if that is not known. Any value but `Some(0)` means that the removal may lose blocks.
     pub blocks_without_copy: Option<u64>,
 }
 
@@ -69,8 +74,12 @@ impl Volumes {
             return Ok(safe);
         }
         if !self.is_alive(member) {
-            let counted = within(self.count_without_copy(member), self.host.sleep(TIMEOUT_MS)).await;
-            return Ok(Removal { blocks_without_copy: counted.flatten(), ..safe });
+            let blocks_without_copy =
+                match within(self.count_without_copy(member), self.host.sleep(TIMEOUT_MS)).await {
+                    Some(count) => count,
+                    None => self.is_reported_complete_without(member).await.then_some(0),
+                };
+            return Ok(Removal { blocks_without_copy, ..safe });
         }
         if self.host.level() < levels::REMOVAL_CHECKS {
             let is_safe = within(self.are_others_complete(member), self.host.sleep(TIMEOUT_MS)).await;
@@ -129,7 +138,7 @@ impl Volumes {
         let disk = self.host.disk();
         // The loop below covers only the blocks that the disk lists. A disk that has failed, or could not
         // load all its pack files, may hold more. In that case, also check the owners' lists: every listed
-        // block in this member's volumes must have a copy elsewhere.
+        // block must have a copy elsewhere.
         let has_unlisted = disk.has_unlisted || disk.failure.is_some();
         if has_unlisted && self.count_without_copy(self.host.member()).await != Some(0) {
             return Err(Error::Unconfirmed);
@@ -188,13 +197,33 @@ impl Volumes {
             && self.count_without_copy(member).await == Some(0)
     }
 
-    /// Counts the blocks in a member's volumes for which the others confirm neither a copy nor a stripe. Only
-    /// blocks that an owner lists are counted. Returns `None` if an owner does not answer.
-    async fn count_without_copy(&self, member: u64) -> Option<u64> {
+    /// Returns the plain volumes of whose blocks a member may have pieces, in ascending order.
+    fn possibly_held_by(&self, member: u64) -> Vec<u32> {
         let directory = self.host.directory();
+        let has_served =
+            self.host.members().get(member).is_some_and(|it| !it.is_learner && !it.name.is_empty());
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
-        let held = Vec::from_iter(volumes.filter(|it| it.is_held_by(member)).map(|it| it.id));
-        let held = sources_of(&directory, &held);
+        let held = Vec::from_iter(volumes.filter(|it| has_served || it.is_held_by(member)).map(|it| it.id));
+        sources_of(&directory, &held)
+    }
+
+    /// Returns true if every volume can be read from members other than `member` that have compared their
+    /// disks with all owners' lists, and lack nothing. Unlike a count, this does not grow with the data.
+    async fn is_reported_complete_without(&self, member: u64) -> bool {
+        let mut complete = BTreeSet::new();
+        for (id, _, health) in self.survey_members(Some(REPORT_TIMEOUT_MS)).await {
+            let is_complete = health.is_some_and(|it| it.is_counted && it.report.missing == 0);
+            complete.extend((is_complete && id != member).then_some(id));
+        }
+        let directory = self.host.directory();
+        let mut forms = self.possibly_held_by(member).into_iter().flat_map(|id| Form::all(&directory, id));
+        forms.all(|form| form.entry.complete().filter(|id| complete.contains(id)).count() >= form.threshold())
+    }
+
+    /// Counts the blocks that a member may have, and for which the others confirm neither a copy nor a
+    /// stripe. Only blocks that an owner lists are counted. Returns `None` if an owner does not answer.
+    async fn count_without_copy(&self, member: u64) -> Option<u64> {
+        let held = self.possibly_held_by(member);
         let mut count = 0;
         for mut owner in self.known_owners().into_iter().filter(|_| !held.is_empty()) {
             let mut pages = Listed::new(&held);

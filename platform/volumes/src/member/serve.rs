@@ -78,10 +78,11 @@ impl Volumes {
         })
     }
 
+    /// An empty page says that no block is left, so it is refused if the disk may have unlisted ones.
     fn page_of_owner(&self, from: BlockId) -> Result<Vec<BlockId>, Error> {
         let mut blocks = self.host.try_blocks(from, PAGE_BLOCKS)?;
         blocks.retain(|block| block.volume == from.volume && block.bucket == from.bucket);
-        Ok(blocks)
+        if blocks.is_empty() && self.host.disk().has_unlisted { Err(Error::Unavailable) } else { Ok(blocks) }
     }
 
     /// Returns true if this member has pieces that a conversion will remove.

@@ -4,6 +4,7 @@
 //! writers compete for 1,000 keys, a member is killed every 10 s, a folder has 10,000 objects, and 1,000
 //! blocks are damaged.
 
+mod absence;
 mod backups;
 mod block_index;
 mod buckets;
@@ -31,3 +32,4 @@ mod repair;
 mod settings;
 pub mod space;
 pub mod store;
+mod texts;

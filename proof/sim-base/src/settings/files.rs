@@ -75,6 +75,9 @@ pub struct Store {
     pub has_paging: bool,
     /// Whether members keep the index of their blocks in a file. No seed draws this.
     pub has_block_index: bool,
+    /// Whether the run ends with lost folders, while a bucket and a needed holder are down. It takes six
+    /// members. No seed draws this.
+    pub has_lost_folders: bool,
 }
 
 impl Store {
@@ -105,6 +108,7 @@ impl Store {
             has_erasure: false,
             has_paging: false,
             has_block_index: false,
+            has_lost_folders: false,
         }
     }
 }

@@ -154,6 +154,7 @@ macro_rules! knobs {
             knob!("files.has_erasure" in 0..=1: files.has_erasure),
             knob!("files.has_paging" in 0..=1: files.has_paging),
             knob!("files.has_block_index" in 0..=1: files.has_block_index),
+            knob!("files.has_lost_folders" in 0..=1: files.has_lost_folders),
             // The value is 1 plus the clock drift, in percent, that lease reads tolerate. 0 turns lease reads
             // off.
             Knob {
@@ -182,7 +183,7 @@ const fn name_all_fields(swarm: &Swarm) {
         buckets: _, block_bytes: _, volumes: _, sweep_ms: _, repair_ms: _, expiry_ms: _, sync_ms: _, timeout_ms: _,
         lag_ms: _, dead_ms: _, has_versions: _, has_lifecycle: _, is_attended: _, has_one_victim: _,
         has_locks: _, has_topics: _, has_trash: _, has_rebuilds: _, has_growth: _, has_erasure: _, has_paging: _,
-        has_block_index: _,
+        has_block_index: _, has_lost_folders: _,
     } = files;
     let Ring { successors: _, gentle: _ } = ring;
     let QueueLimits { uncommitted_bytes: _, proposals: _, reads: _, patience_tenths: _ } = limits;

@@ -50,6 +50,21 @@ fn an_upload_to_a_new_bucket_does_not_wait_for_a_replica_that_hangs() {
     assert_eq!(run(&with_erasure(3106), None).failure, None);
 }
 
+#[test]
+fn a_stopped_holder_of_needed_pieces_is_kept_while_their_bucket_is_silent() {
+    for form in ["files.has_erasure=0", "files.has_erasure=1"] {
+        let mut options = Options { nodes: Some(6), ..options(0) };
+        options.plan.allow("none").expect("a list of faults");
+        options
+            .plan
+            .set("files.has_lost_folders=1,files.dead_ms=3000,files.has_lifecycle=0")
+            .expect("settings");
+        options.plan.set(form).expect("settings");
+        let stats = assert_passes(0..3, options);
+        assert!(stats.files.contains_key("needed holders that were leaving"), "{form}: {:?}", stats.files);
+    }
+}
+
 /// Followers that were away get snapshots, because the leader retains few entries.
 const PAGING: &str = "files.has_paging=1,retain_entries=2,checkpoint_every=3";
 

@@ -109,7 +109,16 @@ impl Situation<'_> {
             false => entry.sources().filter(|id| (self.is_up)(*id)).count() >= self.needed_sources(entry),
         };
         let at_member = needed.iter().find_map(|member| self.obstacle_at(kind, *member));
-        at_member.or((!has_source).then_some(Obstacle::NoSource))
+        // Only the owners' lists show that a volume can do without the blocks of a member that is down.
+        let absent = entry.leaving.iter().find(|member| !kind.has_consensus() && !(self.is_up)(**member));
+        let awaited = || absent.filter(|_| self.has_owner_without_quorum()).map(|id| Obstacle::Down(*id));
+        at_member.or((!has_source).then_some(Obstacle::NoSource)).or_else(awaited)
+    }
+
+    fn has_owner_without_quorum(&self) -> bool {
+        let kinds = GroupKind::ALL.into_iter().filter(|kind| kind.owns_blobs());
+        let mut owners = kinds.flat_map(|kind| self.directory.of_kind(kind));
+        owners.any(|(_, it)| it.sources().filter(|id| (self.is_up)(*id)).count() <= it.sources().count() / 2)
     }
 
     /// Returns the number of replicas that together have all data: 1, except in a coded volume.

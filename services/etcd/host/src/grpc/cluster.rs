@@ -84,11 +84,14 @@ async fn remove(
         quorate_volumes::Error::Unconfirmed => Status::failed_precondition(format!("quorate: {error}")),
         _ => group.timeout_error().into(),
     })?;
-    if let Some(count @ 1..) = removal.blocks_without_copy.filter(|_| !is_forced) {
+    if removal.blocks_without_copy != Some(0) && !is_forced {
         volumes.cancel_removal(removal);
+        let blocks = match removal.blocks_without_copy {
+            Some(count) => format!("{count} blocks of objects have"),
+            None => "blocks of objects cannot be counted, and may have".into(),
+        };
         return Err(Guard::Removal.refusal(&format!(
-            "{count} blocks of objects have no copy on a member that answers: start all members, and see \
-             `quorate files status`"
+            "{blocks} no copy on a member that answers: start all members, and see `quorate files status`"
         )));
     }
     let strict = group.node.config.strict_reconfig_check;

@@ -1,6 +1,7 @@
 //! Tests of the bucket's state machine. The rest of a member's work for the object store is mostly tested in
 //! the simulator (`proof/sim-files`).
 
+mod absence;
 mod backup;
 mod catalog;
 mod changes;
@@ -13,6 +14,7 @@ mod expiry;
 mod faults;
 mod locks;
 mod member;
+mod mixed_uploads;
 mod model;
 mod removal;
 mod rules;

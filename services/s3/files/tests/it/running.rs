@@ -69,6 +69,8 @@ pub struct World {
     pub silent: BTreeSet<u32>,
     /// The number of queries that buckets have received. Each is linearizable, so it would wake a real group.
     pub queries: u64,
+    /// How long the answer to a query takes.
+    pub query_ms: u64,
     pub fails_directory: bool,
     pub heartbeats: u64,
     /// If set, `Command::Close` removes the bucket from the directory and fails with `OutcomeUnknown`. This
@@ -103,6 +105,7 @@ impl Cluster {
             machines,
             silent,
             queries: 0,
+            query_ms: 0,
             fails_directory: false,
             heartbeats: 0,
             overtakes_close: false,
@@ -285,7 +288,13 @@ impl Host for Process {
     }
     fn query(&self, id: u32, query: Query) -> Task<'_, Result<Answer, Error>> {
         self.cluster.world().queries += 1;
-        self.in_bucket(id, |state| bucket::query(state, &query))
+        let answer = self.in_bucket(id, |state| bucket::query(state, &query));
+        let query_ms = self.cluster.world().query_ms;
+        let delay = self.cluster.sleep(query_ms);
+        Box::pin(async {
+            delay.await;
+            answer.await
+        })
     }
     fn execute(&self, id: u32, command: Command) -> Task<'_, Result<Outcome, Error>> {
         if command == Command::Close && self.cluster.world().overtakes_close {
