@@ -187,3 +187,6 @@ pub const VIRTUAL_HOSTS: u32 = 7;
 /// Virtual hosts deliver by the time of each request, move messages in one command, and keep waiting dead
 /// letters and what a dismissed client had.
 pub const QUEUE_SAFEGUARDS: u32 = 8;
+
+/// An upload in parts that began without encryption can get encrypted parts.
+pub const MIXED_UPLOADS: u32 = 8;
