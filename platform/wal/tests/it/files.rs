@@ -204,7 +204,8 @@ fn another_releases_log_is_refused() {
         disk.open(file).unwrap().write_at(&[bytes.into()], 0).unwrap();
     }
     let error = found(&disk).unwrap_err();
-    assert!(matches!(error, WalError::Level { found: 2, known: 7, .. }), "{error}");
+    let own = quorate_protocol::Levels::OWN.max;
+    assert!(matches!(error, WalError::Level { found: 2, known, .. } if known == own), "{error}");
 }
 
 /// Raising the level writes only one of the two superblock copies. That is enough: the newer copy determines

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 pub use quorate_harness::Process;
 pub use quorate_harness::ports::free_pairs as free_ports;
 use quorate_harness::{Cluster, Setup};
+use quorate_protocol::{Levels, level};
 
 /// Returns the path of the binary under test, which is named `quorate`. `QUORATE_TEST_PROGRAM` can name
 /// another build, such as that of `--release`, by its absolute path.
@@ -33,16 +34,14 @@ fn link_binary() -> String {
     link.into_os_string().into_string().expect("UTF-8")
 }
 
+/// The cluster counts as started once it is at the highest level of the program under test.
 pub fn setup(members: usize) -> Setup {
-    Setup::new(program(), members).at_highest_level()
-}
-
-/// Like [`setup`], but `QUORATE_TEST_PROGRAM` may name release 0.4, which stays at level 6.
-pub fn setup_of_any_release(members: usize) -> Setup {
-    match ok(&["--version"]).contains("quorate-0.4.") {
-        true => Setup { level: Some(6), ..setup(members) },
-        false => setup(members),
-    }
+    static LEVEL: LazyLock<u32> = LazyLock::new(|| {
+        let version = ok(&["--version"]);
+        let is_of_program = |level: &u32| version.contains(&format!("quorate-{}.", level::release(*level)));
+        (Levels::OWN.min..Levels::OWN.max).find(is_of_program).unwrap_or(Levels::OWN.max)
+    });
+    Setup { level: Some(*LEVEL), ..Setup::new(program(), members) }
 }
 
 /// Starts a cluster, and waits until it serves.

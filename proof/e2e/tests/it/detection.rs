@@ -14,7 +14,7 @@ use quorate_kafka::Code;
 use serde_json::Value;
 
 use crate::caches::client::retry;
-use crate::common::setup_of_any_release as setup;
+use crate::common::setup;
 use crate::files::monitoring::metric;
 use crate::files::outages::said;
 use crate::http::get;

@@ -9,7 +9,7 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use serde_json::{Value, json};
 
 use crate::caches::client::Redis;
-use crate::common::setup_of_any_release as setup;
+use crate::common::setup;
 use crate::detection::leave_free;
 use crate::files::outages::said;
 use crate::http::get;

@@ -48,7 +48,7 @@ fn a_member_records_its_zone_before_it_gets_replicas() {
     cluster.launch_among(0, &[0], &["--zone=a"]);
     cluster.await_ready(0);
     assert_eq!(node(&cluster, "m0")["zone"], "a");
-    cluster.member_mut(0).says("the cluster is at level 7");
+    cluster.await_level();
     cluster.ok(0, &["member", "add", "m1", "--learner", "--peer-urls", &cluster.peer_url(1)]);
     cluster.launch_with(1, &["--zone=b", "--initial-cluster-state=existing"]);
     cluster.await_ready(1);
