@@ -15,9 +15,9 @@ use tokio::net::TcpSocket;
 /// The number of blocks. Each has 100 ports.
 const BLOCKS: u32 = 200;
 
-/// The blocks that are never handed out, because the stored data of a release has fixed ports in the second.
-/// The others are 4,000 ports away from it, as the cache of `quorate dev` is from its client ports.
-const FIXED_BLOCKS: [u32; 3] = [75, 115, 155];
+/// The blocks that are never handed out, because the stored data of a release has fixed ports in 115 to 117.
+/// The others are 4,000 ports away from those, as the cache of `quorate dev` is from its client ports.
+const FIXED_BLOCKS: [u32; 7] = [75, 76, 77, 115, 116, 117, 155];
 
 /// A process keeps only this many of its newest reservations, since `cargo test` runs hundreds of tests in
 /// one process.

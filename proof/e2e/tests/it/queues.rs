@@ -9,7 +9,7 @@ mod deadlines;
 mod definitions;
 mod failover;
 mod limits;
-mod load;
+pub mod load;
 mod management;
 mod members;
 mod outages;

@@ -3,7 +3,7 @@
 //!
 //! The tests in this file run the releases before 0.3. For each protocol, such a release has the data
 //! directories of three members, the hash of their history, and the content of one of their keyspaces. The
-//! submodules test release 0.4, and [`crate::files::released`] tests 0.3. [`archives`] finds their files.
+//! submodules test 0.4 and 0.5, and [`crate::files::released`] tests 0.3. [`archives`] finds their files.
 
 mod archives;
 mod commands;

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | none | one subdirectory for each release before 0.3, with data of each protocol |
 //! | `-0.3` | release 0.3, with keys and objects |
-//! | `-0.4` | release 0.4, with data of all services, and a backup of them |
+//! | `-0.4`, `-0.5` | a [`Release`] with data of all services, and a backup of them |
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -34,6 +34,30 @@ pub fn folder(suffix: &str) -> Option<PathBuf> {
         return None;
     }
     Some(path)
+}
+
+/// A release that has left data of all its services, a backup, and `content.json`, which describes both.
+pub struct Release {
+    pub folder: PathBuf,
+    /// Its highest level.
+    pub level: u32,
+    /// The number of members in its data directory.
+    pub members: u16,
+}
+
+impl Release {
+    pub fn v0_4() -> Option<Release> {
+        Some(Release { folder: folder("-0.4")?, level: 6, members: 3 })
+    }
+
+    pub fn v0_5() -> Option<Release> {
+        Some(Release { folder: folder("-0.5")?, level: 7, members: 5 })
+    }
+
+    /// Returns true if it has what 0.5 has added: queues, sharded caches, erasure coding and the trash.
+    pub fn has_level_7(&self) -> bool {
+        self.level >= 7
+    }
 }
 
 /// Returns the directories of the releases before 0.3.

@@ -1,5 +1,5 @@
-//! Tests that the commands of release 0.4 work against a member of the current build, and that the current
-//! build has all their names and flags.
+//! Tests that the commands of the last release work against a member of the current build, and that the
+//! current build accepts all their names and flags.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,7 +10,7 @@ use quorate_harness::{Cluster, Process, process};
 
 use super::archives::{folder, program_of};
 use super::{generate_master_key, with_all_services};
-use crate::common::{program, setup};
+use crate::common::{program, run, setup};
 
 /// The shell functions of `commands.txt`.
 const FUNCTIONS: &str = r#"q() { "$0" "$@"; }; id_in() { read -r kind id rest <"$1"; echo "$id"; }"#;
@@ -21,11 +21,11 @@ fn collapse(text: &str) -> String {
 }
 
 #[test]
-fn the_commands_of_release_0_4_work_against_the_current_build() {
-    let Some(release) = folder("-0.4") else { return };
+fn the_commands_of_release_0_5_work_against_the_current_build() {
+    let Some(release) = folder("-0.5") else { return };
     let directory = tempfile::tempdir().expect("a directory");
     let old = program_of(&release, directory.path());
-    let cluster = Cluster::start(with_all_services(setup(1), &generate_master_key(&old)));
+    let cluster = Cluster::start(with_all_services(setup(1), &generate_master_key(&old)).with_amqp());
     let endpoint = cluster.endpoint(0);
     let variables = [
         ("ETCDCTL_ENDPOINTS", &*endpoint),
@@ -77,21 +77,31 @@ fn names(help: &str) -> BTreeSet<String> {
     names
 }
 
+/// A flag that has become the default may be missing from the help. If it takes a value, the first `--help`
+/// is either taken for that, or refused as such.
+fn is_accepted_flag(command: &[&str], name: &str) -> bool {
+    name.starts_with("--") && {
+        let output = run(&[command, &[name, "--help", "--help"]].concat());
+        output.status.success() || String::from_utf8_lossy(&output.stderr).contains("a value is required")
+    }
+}
+
 /// Compares the help of a command and of all commands below it. Returns how many there are.
 fn assert_names_are_kept(old: &Path, command: &[&str]) -> usize {
     let old_help = help(old, command);
     assert!(!names(&old_help).is_empty(), "{old_help}");
-    let lost = &names(&old_help) - &names(&help(program().as_ref(), command));
+    let mut lost = &names(&old_help) - &names(&help(program().as_ref(), command));
+    lost.retain(|name| !is_accepted_flag(command, name));
     assert!(lost.is_empty(), "`quorate {}` has lost {lost:?}", command.join(" "));
     let below = |name| assert_names_are_kept(old, &[command, &[name]].concat());
     1 + subcommands(&old_help).into_iter().map(below).sum::<usize>()
 }
 
 #[test]
-fn every_command_and_flag_of_release_0_4_exists() {
-    let Some(release) = folder("-0.4") else { return };
+fn every_command_and_flag_of_release_0_5_exists() {
+    let Some(release) = folder("-0.5") else { return };
     let directory = tempfile::tempdir().expect("a directory");
-    assert_eq!(assert_names_are_kept(&program_of(&release, directory.path()), &[]), 140);
+    assert_eq!(assert_names_are_kept(&program_of(&release, directory.path()), &[]), 183);
 }
 
 #[test]
@@ -110,5 +120,8 @@ Options:
     for name in ["compact", "compaction", "-w", "--write-out", "WRITE_OUT", "json", "--hex", "--name"] {
         let renamed = help.replacen(name, &format!("{name}2"), 1);
         assert_eq!(Vec::from_iter(&names(help) - &names(&renamed)), [name]);
+    }
+    for (command, flag) in [("get", "--prefix"), ("get", "--limit"), ("serve", "--name")] {
+        assert!(is_accepted_flag(&[command], flag) && !is_accepted_flag(&[command], "--gone"), "{flag}");
     }
 }

@@ -1,7 +1,6 @@
-//! Compares what a member serves with `content.json`, which describes the data and the backup of release 0.4.
+//! Compares what a member serves with `content.json`, which describes the data and the backup of a release.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::time::Instant;
 
 use quorate_harness::TIMEOUT;
@@ -11,14 +10,16 @@ use quorate_streams::batch::Header;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use super::member::{ENCRYPTION, Member};
+use super::archives::Release;
+use super::member::{ENCRYPTION, Member, redis};
 use crate::caches::client::Redis;
 use crate::topics::client::{Client, Fetched, LATEST, fetching, open};
 
 const READ_COMMITTED: i8 = 1;
 
-pub fn assert_whole(release: &Path, member: &Member) {
-    let saved = std::fs::read(release.join("content.json")).expect("content.json");
+/// `wide_port` is a port of the sharded cache, if the release has one.
+pub fn assert_whole(release: &Release, member: &Member, wide_port: u16) {
+    let saved = std::fs::read(release.folder.join("content.json")).expect("content.json");
     let saved: Map<String, Value> = serde_json::from_slice(&saved).expect("JSON");
     assert_lock_is_enforced(member, saved["locked/kept"][1].as_str().expect("a version"));
     let mut found = describe_cache(member);
@@ -34,6 +35,13 @@ pub fn assert_whole(release: &Path, member: &Member) {
             let records = read_committed(&mut kafka, topic, partition);
             found[format!("{topic}-{partition}")] = describe_partition(&records);
         }
+    }
+    if release.has_level_7() {
+        found["queue"] = describe_queue(member);
+        let number = |key| redis(wide_port, &format!("GET k{key}")).as_str()?.parse::<u64>().ok();
+        found["wide"] = json!((0..300).map(number).sum::<Option<u64>>());
+        let coded = member.s3_ok(&Request::new("GET", "/coded/big"));
+        found["coded/big"] = hex(&Sha256::digest(&coded.body)).into();
     }
     let names = BTreeSet::from_iter(saved.keys().chain(found.as_object().expect("a map").keys()));
     let differing = Vec::from_iter(names.into_iter().filter(|&name| found.get(name) != saved.get(name)));
@@ -115,6 +123,16 @@ fn describe_partition(records: &[Fetched]) -> Value {
         hash.update(&record.value);
     }
     json!({ "keys": newest.len(), "last offset": newest.values().max(), "sha256": hex(&hash.finalize()) })
+}
+
+/// Returns the number of messages and the hash of their bodies, and leaves them in the queue.
+fn describe_queue(member: &Member) -> Value {
+    let mut amqp = member.amqp();
+    let bodies = Vec::from_iter(amqp.get_all("jobs").expect("messages").into_iter().map(|it| it.body));
+    amqp.requeue_all().expect("an answer");
+    let shown = member.command(&["queue", "show", "jobs"]);
+    assert!(shown.contains("events") && shown.contains("x-max-priority"), "{shown}");
+    json!([bodies.len(), hex(&Sha256::digest(bodies.concat()))])
 }
 
 fn describe_cache(member: &Member) -> Value {

@@ -1,23 +1,28 @@
-//! Tests that the data directory and the backup of release 0.4 are read whole, and take new writes.
+//! Tests that the data directory and the backup of a release are read whole, and take new writes.
 
 use std::fs::File;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_harness::Cluster;
 use quorate_protocol::Levels;
 
-use super::archives::{folder, unpack, unpack_files};
+use super::archives::{Release, folder, unpack, unpack_files};
 use super::content::assert_whole;
 use super::member::{Entries, Member};
 use super::with_all_services;
-use crate::common::{Process, ok, quorate, setup};
+use crate::common::{Process, free_ports, ok, quorate, setup};
 
 /// The ports with which the data were written. The caches' ports are part of the data, so the test cannot
 /// choose free ones. `free_ports` never returns these.
 const CLIENT_PORT: u16 = 21_500;
 const CACHE_PORT: u16 = 21_560;
+const WIDE_PORT: u16 = 21_665;
 
-/// Returns a member of `quorate dev`, whose members share one Kafka port.
+/// An hour before the trash of release 0.5 may purge the keyspace `gone`: 2027-02-08, 18:38 UTC.
+const GONE_IS_KEPT_UNTIL: Duration = Duration::from_secs(1_802_111_880);
+
+/// Returns a member of `quorate dev`, whose members share one port for Kafka, and one for AMQP.
 fn member(at: u16) -> Member {
     let client_port = CLIENT_PORT + 10 * at;
     Member {
@@ -25,58 +30,108 @@ fn member(at: u16) -> Member {
         s3_port: client_port + 7,
         kafka_port: CLIENT_PORT + 8,
         cache_port: CACHE_PORT + 10 * at,
+        amqp_port: CLIENT_PORT + 6,
     }
 }
 
-fn start_dev(directory: &Path) -> Process {
-    let words = ["dev", "--client-port", &CLIENT_PORT.to_string(), "--data-dir"];
-    let mut dev = Process::start(quorate().args(words).arg(directory));
+fn start_dev(release: &Release, directory: &Path) -> Process {
+    let words = ["dev", "--nodes", &release.members.to_string(), "--client-port", &CLIENT_PORT.to_string()];
+    let mut dev = Process::start(quorate().args(words).arg("--data-dir").arg(directory));
     dev.prints("Ctrl-C ends it");
     dev
 }
 
-#[test]
-fn the_data_of_release_0_4_open_whole() {
-    let Some(release) = folder("-0.4") else { return };
-    // Concurrent runs of this test take turns at the fixed ports.
-    let turn = File::open(release.join("raft.tar.zst")).expect("raft.tar.zst");
+fn assert_queue_takes_a_message(member: &Member) {
+    let mut amqp = member.amqp();
+    amqp.put("jobs", "new").expect("a confirm");
+    assert_eq!(amqp.count("jobs").expect("a count"), 201);
+}
+
+/// The erasure code and the trash are part of the data directory, but not of `content.json`.
+fn assert_code_and_trash_are_kept(member: &Member) {
+    let erasure = member.command(&["files", "erasure"]);
+    assert!(erasure.contains("Erasure coding is 3+2"), "{erasure}");
+    let is_kept = member.command(&["trash", "list"]).contains("keyspace/gone");
+    if UNIX_EPOCH.elapsed().expect("a time") < GONE_IS_KEPT_UNTIL {
+        assert!(is_kept);
+        member.command(&["trash", "restore", "keyspace/gone", "--command-timeout=50s"]);
+        member.command(&["put", "new", "1", "--keyspace=gone"]);
+    }
+}
+
+fn data_open_whole(release: Option<Release>) {
+    let (Some(release), Some(oldest)) = (release, folder("-0.4")) else { return };
+    // All releases have the same fixed ports, so these tests take turns, also those of concurrent runs.
+    let turn = File::open(oldest.join("raft.tar.zst")).expect("raft.tar.zst");
     turn.lock().expect("a lock");
     let directory = tempfile::tempdir().expect("a directory");
-    unpack(&release, "raft", directory.path());
+    unpack(&release.folder, "raft", directory.path());
+    let members = Vec::from_iter((0..release.members).map(member));
 
-    let mut dev = start_dev(directory.path());
-    assert_whole(&release, &member(0));
-    (0..3).for_each(|at| member(at).await_level(Levels::OWN.max));
+    let mut dev = start_dev(&release, directory.path());
+    assert_whole(&release, &members[0], WIDE_PORT);
+    members.iter().for_each(|member| member.await_level(Levels::OWN.max));
     dev.stop(rustix::process::Signal::INT);
 
     // This start reads what the current build has saved at the new level.
-    dev = start_dev(directory.path());
-    assert_whole(&release, &member(1));
-    let mut entries = Entries::new(&member(0));
-    (0..3).for_each(|at| entries.add(&member(at)));
-    (0..3).for_each(|at| entries.assert_served_by(&member(at)));
-    dev.kill();
+    dev = start_dev(&release, directory.path());
+    assert_whole(&release, &members[1], WIDE_PORT);
+    let mut entries = Entries::new(&members[0]);
+    members.iter().for_each(|member| entries.add(member));
+    members.iter().for_each(|member| entries.assert_served_by(member));
+    if release.has_level_7() {
+        assert_queue_takes_a_message(&members[0]);
+        assert_code_and_trash_are_kept(&members[0]);
+    }
+    // The next test needs the ports, so all members must have ended.
+    dev.stop(rustix::process::Signal::INT);
 }
 
-#[test]
-fn the_backup_of_release_0_4_is_restored_whole() {
-    let Some(release) = folder("-0.4") else { return };
+fn backup_is_restored_whole(release: Option<Release>) {
+    let Some(release) = release else { return };
     let backup = tempfile::tempdir().expect("a directory");
-    unpack(&release, "backup", backup.path());
+    unpack(&release.folder, "backup", backup.path());
     let backup = backup.path().to_str().expect("a path");
     let verdict = ok(&["backup", "verify", backup]);
     assert!(verdict.contains("Verified 1 run") && verdict.contains("nothing is damaged"), "{verdict}");
 
     let keys = tempfile::tempdir().expect("a directory");
-    unpack_files(&release, "raft", &["./master.key"], keys.path());
-    let cluster = Cluster::start(with_all_services(setup(1), &keys.path().join("master.key")));
+    unpack_files(&release.folder, "raft", &["./master.key"], keys.path());
+    let cluster = Cluster::start(with_all_services(setup(1), &keys.path().join("master.key")).with_amqp());
+    let wide_port = free_ports(1);
     let jobs = format!("--cache-port=jobs={}", cluster.cache_port(0));
     let default = format!("--cache-port=default={}", cluster.proxy_port(0));
-    cluster.ok(0, &["restore", backup, &jobs, &default, "--command-timeout=50s"]);
+    let wide = format!("--cache-port=wide={wide_port}");
+    let mut words = vec!["restore", backup, &jobs, &default, "--command-timeout=50s"];
+    words.extend(release.has_level_7().then_some(&*wide));
+    cluster.ok(0, &words);
 
     let member = Member::of(&cluster, 0);
-    assert_whole(&release, &member);
+    assert_whole(&release, &member, wide_port);
     let mut entries = Entries::new(&member);
     (0..2).for_each(|_| entries.add(&member));
     entries.assert_served_by(&member);
+    if release.has_level_7() {
+        assert_queue_takes_a_message(&member);
+    }
+}
+
+#[test]
+fn the_data_of_release_0_4_open_whole() {
+    data_open_whole(Release::v0_4());
+}
+
+#[test]
+fn the_data_of_release_0_5_open_whole() {
+    data_open_whole(Release::v0_5());
+}
+
+#[test]
+fn the_backup_of_release_0_4_is_restored_whole() {
+    backup_is_restored_whole(Release::v0_4());
+}
+
+#[test]
+fn the_backup_of_release_0_5_is_restored_whole() {
+    backup_is_restored_whole(Release::v0_5());
 }

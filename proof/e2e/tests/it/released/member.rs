@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_harness::amqp::Amqp;
 use quorate_harness::s3::{self, Failure, Request, Response};
 use quorate_harness::{Cluster, TIMEOUT};
 use quorate_kafka::Code;
@@ -32,6 +33,7 @@ pub struct Member {
     pub s3_port: u16,
     pub kafka_port: u16,
     pub cache_port: u16,
+    pub amqp_port: u16,
 }
 
 impl Member {
@@ -41,6 +43,7 @@ impl Member {
             s3_port: cluster.s3_port(at),
             kafka_port: cluster.kafka_port(at),
             cache_port: cluster.cache_port(at),
+            amqp_port: cluster.amqp_port(at),
         }
     }
 
@@ -79,19 +82,28 @@ impl Member {
         kafka::Client::new(vec![self.kafka_port])
     }
 
-    /// Repeats a request to the cache until its reply is not an error.
-    pub fn redis(&self, line: &str) -> Value {
-        let call = || {
-            let mut redis = Redis::connect(self.cache_port)?;
-            redis.send(line)?;
-            redis.receive_frame()
-        };
-        retry(|| match call() {
-            Ok(error @ Frame::Error(_)) => Err(format!("{line}: {}", text(&error))),
-            Ok(reply) => Ok(to_json(&reply)),
-            Err(error) => Err(format!("{line}: {error}")),
-        })
+    pub fn amqp(&self) -> Amqp {
+        retry(|| Amqp::connect(self.amqp_port).map_err(|failure| failure.to_string()))
     }
+
+    pub fn redis(&self, line: &str) -> Value {
+        redis(self.cache_port, line)
+    }
+}
+
+/// Repeats a request to a cache until its reply is not an error. It follows a redirection to another shard.
+pub fn redis(port: u16, line: &str) -> Value {
+    let call = |port| {
+        let mut redis = Redis::connect(port)?;
+        redis.send(line)?;
+        redis.receive_frame()
+    };
+    let moved_to = |reply: &Frame| text(reply).strip_prefix("-MOVED ")?.rsplit_once(':')?.1.parse().ok();
+    retry(|| match call(port).and_then(|reply| moved_to(&reply).map_or(Ok(reply), call)) {
+        Ok(error @ Frame::Error(_)) => Err(format!("{line}: {}", text(&error))),
+        Ok(reply) => Ok(to_json(&reply)),
+        Err(error) => Err(format!("{line}: {error}")),
+    })
 }
 
 fn retry<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
