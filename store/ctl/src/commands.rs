@@ -49,6 +49,7 @@ mod voters;
 mod watch;
 
 pub use backup::backup_kinds;
+pub use lock::guard as lock_guard;
 pub use output::Output;
 use output::print;
 pub use quorate_s3_ctl::add_master_key;

@@ -9,6 +9,6 @@ mod commands;
 mod process;
 mod restore;
 
-pub use commands::{Command, Output, add_master_key, backup_kinds, follow, run};
+pub use commands::{Command, Output, add_master_key, backup_kinds, follow, lock_guard, run};
 pub use process::exit_code;
 pub use restore::{Restore, RestoreFn};

@@ -89,6 +89,9 @@ pub(crate) fn main() -> ExitCode {
     if program.is_some_and(|name| name == "etcd") {
         return serve(line.into_iter().skip(1)).into();
     }
+    if program.is_some_and(|name| name == quorate_ctl::lock_guard::NAME) {
+        return quorate_ctl::lock_guard::main(&line[1..]).into();
+    }
     let word = |at: usize| line.get(at).and_then(|word| word.to_str());
     match word(1) {
         Some("--version" | "-V") if line.len() == 2 => {

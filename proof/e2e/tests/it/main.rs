@@ -39,6 +39,7 @@ mod keyspaces;
 mod leadership;
 mod listening;
 mod loads;
+mod lock_commands;
 mod locks;
 mod logs;
 mod members;

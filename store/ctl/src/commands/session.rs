@@ -8,8 +8,10 @@
 //!
 //! A new holder notes the store's revision at which it saw that the lock was free. This revision rises from
 //! holder to holder, so it can be used as a fencing token, also among different clients.
+//!
+//! A session is *lost* when its [`Term`] runs out, its lease is revoked, or its key is deleted.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
@@ -19,9 +21,13 @@ use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_api::proto::etcdserverpb::response_op::Response;
 use quorate_api::proto::mvccpb::{KeyValue, event::EventType};
 use quorate_client::{Client, ClientError, Watcher};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::{end_of_prefix, lease};
+use term::{Term, now, sleep_until};
+
+pub(super) mod term;
 
 /// The pause before a failed lease renewal is retried.
 const PAUSE: Duration = Duration::from_millis(300);
@@ -30,26 +36,62 @@ const PAUSE: Duration = Duration::from_millis(300);
 pub(super) struct Session {
     client: Client,
     lease: i64,
-    /// The renewal task, which ends when the lease is lost.
+    /// The latest term. The channel closes when the session is lost.
+    terms: watch::Receiver<Term>,
+    /// Tells `renewal` which key to watch, once the session has the lock.
+    acquired: Option<oneshot::Sender<KeyValue>>,
     renewal: JoinHandle<()>,
 }
 
 impl Session {
     pub(super) async fn begin(client: &Client, ttl: i64) -> Result<Session, ClientError> {
+        let mut sent_at = now();
         let granted = lease::grant(client, ttl).await?;
-        let time = Duration::from_secs(granted.ttl.max(1) as u64);
-        let renewal = tokio::spawn(renew(client.with_timeout(time / 3), granted.id, time));
-        Ok(Session { client: client.without_end(), lease: granted.id, renewal })
+        let ttl = Duration::from_secs(granted.ttl.max(1) as u64);
+        let client = client.without_end();
+        // The grant may have waited for a password or for a leader.
+        if now() > sent_at + ttl / 3 {
+            sent_at = now();
+            if lease::renew(&client, granted.id).await?.ttl <= 0 {
+                return Err(expired());
+            }
+        }
+        let (publisher, terms) = watch::channel(Term::after_renewal(sent_at, ttl));
+        let (acquired, key) = oneshot::channel();
+        let renewer = client.with_timeout(ttl / 3);
+        let renewal = tokio::spawn(async move {
+            tokio::select! {
+                () = renew(&renewer, granted.id, ttl, sent_at, &publisher) => {}
+                Some(()) = async { deletion(&renewer, key.await.ok()?).await; Some(()) } => {
+                    publisher.send_replace(Term::OVER);
+                }
+            }
+        });
+        Ok(Session { client, lease: granted.id, terms, acquired: Some(acquired), renewal })
     }
 
-    /// Waits until the lease is lost.
+    pub(super) fn term(&self) -> Term {
+        *self.terms.borrow()
+    }
+
+    /// Waits until the term changes. Returns `None` if the session is lost, and its last term is known.
+    pub(super) async fn next_term(&mut self) -> Option<Term> {
+        self.terms.changed().await.ok()?;
+        Some(*self.terms.borrow_and_update())
+    }
+
     pub(super) async fn lost(&mut self) {
-        let _ = (&mut self.renewal).await;
+        while self.next_term().await.is_some() {}
     }
 
-    /// Ends the session by revoking its lease, which releases all its keys at once.
+    /// Ends the session by revoking its lease, which releases all its keys at once. The lease of a lost
+    /// session is left to expire: others learn of the loss from this program's exit, which must not wait for
+    /// a cluster that does not answer.
     pub(super) async fn end(self) -> Result<(), ClientError> {
         self.renewal.abort();
+        if now() >= self.term().stop_at {
+            return Ok(());
+        }
         match lease::revoke(&self.client, self.lease).await {
             Err(error) if !error.says("requested lease not found") => Err(error),
             _ => Ok(()),
@@ -64,30 +106,66 @@ impl Session {
         value: Bytes,
     ) -> Result<pb::RangeResponse, ClientError> {
         let candidate = Candidate { client: self.client.clone(), name, lease: self.lease, value };
-        tokio::select! {
-            acquired = candidate.acquire() => acquired,
-            () = self.lost() => Err(expired()),
+        let answer = tokio::select! {
+            biased;
+            () = self.lost() => return Err(expired()),
+            answer = candidate.acquire() => answer?,
+        };
+        if let (Some(acquired), Some(record)) = (self.acquired.take(), answer.kvs.first()) {
+            let _ = acquired.send(record.clone());
         }
+        Ok(answer)
     }
 }
 
 pub(super) fn expired() -> ClientError {
-    ClientError::Input("the session has expired: its lease could not be renewed in time".into())
+    ClientError::Input(
+        "the session has expired: its key was deleted, or its lease not renewed in time".into(),
+    )
 }
 
-/// Renews a lease until it is lost.
-async fn renew(client: Client, id: i64, ttl: Duration) {
-    let mut renewed = Instant::now();
-    let mut pause = ttl / 3;
-    while renewed.elapsed() + pause < ttl {
-        tokio::time::sleep(pause).await;
-        let begun = Instant::now();
-        let left = ttl.saturating_sub(renewed.elapsed());
-        match tokio::time::timeout(left, lease::renew(&client, id)).await {
-            Ok(Ok(answer)) if answer.ttl <= 0 => return,
-            Ok(Ok(_)) => (renewed, pause) = (begun, ttl / 3),
-            _ => pause = PAUSE,
+/// Renews a lease until it is lost, and publishes each new term. The last renewal was sent at `sent_at`.
+async fn renew(client: &Client, id: i64, ttl: Duration, mut sent_at: Duration, terms: &watch::Sender<Term>) {
+    loop {
+        let stop_at = terms.borrow().stop_at;
+        let renewal = async {
+            sleep_until(sent_at + ttl / 3).await;
+            loop {
+                let begun = now();
+                match lease::renew(client, id).await {
+                    Ok(answer) => return (answer.ttl > 0).then_some(begun),
+                    Err(_) => tokio::time::sleep(PAUSE).await,
+                }
+            }
+        };
+        let renewed = tokio::select! {
+            biased;
+            () = sleep_until(stop_at) => return,
+            renewed = renewal => renewed,
+        };
+        terms.send_replace(renewed.map_or(Term::OVER, |at| Term::after_renewal(at, ttl)));
+        let Some(at) = renewed else { return };
+        sent_at = at;
+    }
+}
+
+/// Waits until this key is deleted. The next candidate then has the lock, even if the lease lives on.
+async fn deletion(client: &Client, record: KeyValue) {
+    let range = pb::RangeRequest { key: record.key.clone(), ..pb::RangeRequest::default() };
+    loop {
+        if let Ok(answer) = client.read(&range).await {
+            if answer.kvs.iter().all(|found| found.create_revision != record.create_revision) {
+                return;
+            }
+            let from = answer.header.map_or(0, |header| header.revision) + 1;
+            let mut watcher = watch(client, record.key.clone(), Bytes::new(), from);
+            while let Ok(events) = next(&mut watcher).await {
+                if events.contains(&None) {
+                    return;
+                }
+            }
         }
+        tokio::time::sleep(PAUSE).await;
     }
 }
 
