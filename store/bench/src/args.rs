@@ -95,7 +95,10 @@ pub(super) struct Common {
     /// Size of each value, in bytes
     #[arg(long, default_value_t = 256, value_parser = at_most::<{ 1 << 30 }>)]
     pub(super) value_bytes: usize,
-    /// Length of each key, in digits
+    /// Where all keys are written; refused if it holds keys that this tool has not made
+    #[arg(long, default_value = "/quorate-bench", value_parser = prefix)]
+    pub(super) prefix: String,
+    /// Number of digits at the end of each key
     #[arg(long, default_value_t = 8, value_parser = at_most::<4096>)]
     pub(super) key_bytes: usize,
     /// Number of different keys
@@ -126,6 +129,16 @@ pub(super) struct Common {
     /// Print the results as one JSON object
     #[arg(long)]
     pub(super) json: bool,
+}
+
+fn prefix(text: &str) -> Result<String, &'static str> {
+    match text.trim_end_matches('/') {
+        // A folder inside `/registry` is unsafe even if it is empty now: Kubernetes lists it, and would fail
+        // on this tool's values, which it cannot decode.
+        prefix if prefix.starts_with("/registry/") => Err("must not be inside Kubernetes' /registry"),
+        prefix if prefix.starts_with('/') && prefix.len() <= 256 => Ok(prefix.into()),
+        _ => Err("must be a path such as /test, of at most 256 bytes"),
+    }
 }
 
 /// Parses a flag's value as a number from 0 to `MAX`.
@@ -225,6 +238,7 @@ mod tests {
             ("bench put --serializable", "--serializable"),
             ("bench put --pids x", "--pids"),
             ("bench put --rate 0", "--rate"),
+            ("bench put --prefix /registry/pods", "--prefix"),
             ("bench put --duration NaN", "--duration"),
             ("bench put --total 5 --duration 1", "--duration"),
             ("bench put --pause-ms 1 --rate 1", "--rate"),

@@ -1,13 +1,9 @@
 //! `quorate bench kubernetes`: the requests that kube-apiserver sends to etcd.
-//!
-//! The target may be the store of a real Kubernetes cluster. So the tool writes only under `--prefix`, whose
-//! default differs from Kubernetes' own prefix. It writes nothing at all if the prefix holds a key that this
-//! tool did not create.
 
 mod apiserver;
 mod args;
 mod audit;
-mod pods;
+pub(crate) mod pods;
 mod scan;
 #[cfg(test)]
 mod tests;
@@ -17,22 +13,24 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use quorate_api::proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
-use quorate_client::Client;
 
 use crate::report::Report;
-use crate::{Bench, BenchError};
+use crate::{Bench, BenchError, prefix};
 use apiserver::ApiServer;
 pub(crate) use apiserver::Listed;
 pub(crate) use args::Kubernetes;
 pub(crate) use watchers::Delivered;
 use watchers::Watchers;
 
-/// The number of keys that [`survey`] reads per request when it lists the existing keys.
-const SURVEY_PAGE: i64 = 5_000;
-
 pub(crate) async fn run(bench: &Bench<'_>, args: &Kubernetes) -> Result<Report, BenchError> {
     let mut server = ApiServer::new(args);
-    survey(&bench.client, &mut server).await?;
+    prefix::survey(&bench.client, &bench.common.prefix, |record| {
+        if let Some(revision) = server.pods.number(&record.key).and_then(|pod| server.revisions.get_mut(pod))
+        {
+            *revision = record.mod_revision;
+        }
+    })
+    .await?;
     if !matches!(args, Kubernetes::Lease { .. }) {
         server.missing = missing(bench, &server).await?;
     }
@@ -60,31 +58,6 @@ pub(crate) async fn run(bench: &Bench<'_>, args: &Kubernetes) -> Result<Report, 
     report.list =
         matches!(args, Kubernetes::List { .. } | Kubernetes::Mix(_)).then(|| server.borrow().listed);
     Ok(meter.stop(report))
-}
-
-/// Lists all keys under `--prefix`, without their values, and records each existing pod's revision in
-/// `server`.
-async fn survey(client: &Client, server: &mut ApiServer) -> Result<(), BenchError> {
-    let (key, range_end) = server.pods.interval("");
-    let mut request =
-        RangeRequest { key, range_end, limit: SURVEY_PAGE, keys_only: true, ..Default::default() };
-    loop {
-        let page = client.read(&request).await?;
-        for record in &page.kvs {
-            match server.pods.number(&record.key) {
-                Some(pod) if pod < server.pods.count() => server.revisions[pod] = record.mod_revision,
-                None if !server.pods.is_event(&record.key) => {
-                    let key = record.key.escape_ascii().to_string();
-                    return Err(BenchError::Foreign { prefix: server.pods.prefix.clone(), key });
-                }
-                _ => {}
-            }
-        }
-        match page.kvs.last() {
-            Some(last) if page.more => request.key = pods::after(&last.key),
-            _ => return Ok(()),
-        }
-    }
 }
 
 /// Returns the pods that must be written before the run: those that do not exist. Returns all pods if the

@@ -6,7 +6,7 @@
 //! little processor time ([`http2`]), and it prints how much it has used.
 //!
 //! `--rate` replaces the closed loop with a fixed [`schedule`]. [`load`] has the requests for single keys,
-//! and [`kubernetes`] those of kube-apiserver.
+//! and [`kubernetes`] those of kube-apiserver. All write only under a guarded [`prefix`].
 //!
 //! The tool first connects and, with `--fill`, puts every key once. It then makes `--warmup` calls that are
 //! not measured, and `--total` calls that are. The processor time reported for the servers covers only the
@@ -23,6 +23,7 @@ mod http2;
 mod kubernetes;
 mod link;
 mod load;
+mod prefix;
 mod report;
 mod run;
 mod schedule;
@@ -69,7 +70,7 @@ pub fn main(args: &BenchArgs, options: &Options) -> u8 {
 
 async fn bench(args: &BenchArgs, options: &Options) -> Result<Report, BenchError> {
     let common = args.common();
-    let keys = KeySpace::new(common.key_space, common.key_bytes)
+    let keys = KeySpace::new(&common.prefix, common.key_space, common.key_bytes)
         .ok_or(BenchError::Width { count: common.key_space, width: common.key_bytes });
     let load: &dyn Fn(KeySpace, u64) -> Load = match &args.op {
         Op::Put(_) => &|keys, seed| Load::put(keys, common.keys, common.value_bytes, seed),
@@ -82,6 +83,9 @@ async fn bench(args: &BenchArgs, options: &Options) -> Result<Report, BenchError
     };
     let keys = keys?;
     let bench = Bench::new(args, options).await?;
+    for client in bench.written_keyspaces()? {
+        prefix::survey(&client, &common.prefix, |_| {}).await?;
+    }
     let mut existing = None;
     if let Op::Range(range) = &args.op {
         if range.fill {
@@ -117,6 +121,15 @@ impl<'a> Bench<'a> {
         };
         let targets = target::targets(&client, &endpoints).await?;
         Ok(Bench { op: &args.op, common: args.common(), client, targets })
+    }
+
+    /// Returns a client for each keyspace in which the load writes.
+    fn written_keyspaces(&self) -> Result<Vec<Client>, ClientError> {
+        match self.op {
+            Op::Range(range) if !range.fill => Ok(Vec::new()),
+            Op::Transaction(args) => args.across.iter().map(|name| self.client.with_keyspace(name)).collect(),
+            _ => Ok(vec![self.client.clone()]),
+        }
     }
 
     fn stall(&self) -> Duration {
@@ -184,10 +197,7 @@ impl<'a> Bench<'a> {
             elapsed: begun.elapsed(),
             op: self.op.name(),
             common: self.common.clone(),
-            keys: match self.op {
-                Op::Kubernetes(load) => format!("under {}/", load.shared().prefix),
-                _ => format!("of {} bytes", self.common.key_bytes),
-            },
+            keys: format!("under {}/", self.common.prefix),
             connections: self.common.connections(),
             endpoints: self.targets.iter().map(|target| target.authority.clone()).collect(),
             tally,
@@ -246,7 +256,7 @@ fn share(total: u32, parts: u32, part: u32) -> Range<u32> {
 }
 
 /// Puts every key once.
-async fn fill(bench: &Bench<'_>, keys: KeySpace) -> Result<(), BenchError> {
+async fn fill(bench: &Bench<'_>, keys: KeySpace<'_>) -> Result<(), BenchError> {
     let load = Load::put(keys, KeyOrder::Sequential, bench.common.value_bytes, bench.common.seed);
     let tally = bench.fill(Rc::new(RefCell::new(load)), keys.count).await?;
     if !tally.errors.is_empty() {
@@ -257,7 +267,7 @@ async fn fill(bench: &Bench<'_>, keys: KeySpace) -> Result<(), BenchError> {
 }
 
 /// Counts how many of the benchmark's keys exist in the cluster.
-async fn count(client: &Client, keys: KeySpace) -> Result<u64, BenchError> {
+async fn count(client: &Client, keys: KeySpace<'_>) -> Result<u64, BenchError> {
     let (key, range_end) = keys.interval();
     let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
     Ok(client.read(&request).await?.count.max(0) as u64)

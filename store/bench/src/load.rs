@@ -1,10 +1,12 @@
 //! The load tool's requests. One message is encoded in advance, and its key is overwritten in place for every
 //! call.
 //!
-//! Keys are decimal numbers of fixed width with leading zeros, so that all requests of a run have the same
-//! size, the keys form one contiguous range, and a person can look one up. The value is one block of
-//! pseudorandom bytes for the whole run, as in etcd's own load tool: a single value cannot be compressed.
+//! Keys are `PREFIX/bench-` and a decimal number of fixed width with leading zeros, so that all requests of a
+//! run have the same size, the keys form one contiguous range, and a person can look one up. The value is one
+//! block of pseudorandom bytes for the whole run, as in etcd's own load tool: a single value cannot be
+//! compressed.
 
+use std::ops::Range;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -23,22 +25,32 @@ pub(crate) enum KeyOrder {
     Sequential,
 }
 
+/// What stands between the prefix and a key's number. It tells these keys from a user's numbered ones.
+const MARK: &str = "/bench-";
+
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct KeySpace {
+pub(crate) struct KeySpace<'a> {
+    prefix: &'a str,
     pub(crate) count: u64,
     pub(crate) width: usize,
 }
 
-impl KeySpace {
+impl<'a> KeySpace<'a> {
     /// Creates the set of `count` keys that a benchmark uses. Returns `None` if the largest key does not fit
     /// into `width` digits.
-    pub(crate) fn new(count: u64, width: usize) -> Option<KeySpace> {
+    pub(crate) fn new(prefix: &'a str, count: u64, width: usize) -> Option<KeySpace<'a>> {
         let digits = count.checked_sub(1)?.to_string().len();
-        (digits <= width).then_some(KeySpace { count, width })
+        (digits <= width).then_some(KeySpace { prefix, count, width })
+    }
+
+    /// Returns true if some run with this prefix would use the key.
+    pub(crate) fn is_key(prefix: &str, key: &[u8]) -> bool {
+        let number = key.strip_prefix(prefix.as_bytes()).and_then(|rest| rest.strip_prefix(MARK.as_bytes()));
+        number.is_some_and(|number| !number.is_empty() && number.iter().all(u8::is_ascii_digit))
     }
 
     pub(crate) fn key(&self, number: u64) -> Bytes {
-        format!("{number:0width$}", width = self.width).into()
+        format!("{}{MARK}{number:0width$}", self.prefix, width = self.width).into()
     }
 
     /// Returns the half-open range that contains all keys.
@@ -72,8 +84,8 @@ struct Request {
     path: &'static str,
     /// The message, framed for gRPC.
     bytes: Vec<u8>,
-    /// The offsets in `bytes` at which the key occurs.
-    keys_at: Vec<usize>,
+    /// Where in `bytes` the key's number occurs.
+    numbers: Vec<Range<usize>>,
 }
 
 pub(crate) struct Load {
@@ -82,7 +94,7 @@ pub(crate) struct Load {
     request: Request,
     /// A second kind of request, and its share of the calls in percent.
     other: Option<(Request, u64)>,
-    keys: KeySpace,
+    key_count: u64,
     order: KeyOrder,
     random: Random,
     next: u64,
@@ -118,17 +130,25 @@ impl Load {
     }
 
     fn new(request: Request, keys: KeySpace, order: KeyOrder, seed: u64) -> Load {
-        Load { path: request.path, request, other: None, keys, order, random: Random(seed), next: 0 }
+        Load {
+            path: request.path,
+            request,
+            other: None,
+            key_count: keys.count,
+            order,
+            random: Random(seed),
+            next: 0,
+        }
     }
 
     /// Returns the next request, framed for gRPC. Also returns its gRPC path, or `None` if it has the usual
     /// [`path`](Self::path).
     pub(crate) fn next(&mut self) -> (&[u8], Option<&'static str>) {
         let number = match self.order {
-            KeyOrder::Random => self.random.below(self.keys.count),
+            KeyOrder::Random => self.random.below(self.key_count),
             KeyOrder::Sequential => {
                 let number = self.next;
-                self.next = (number + 1) % self.keys.count;
+                self.next = (number + 1) % self.key_count;
                 number
             }
         };
@@ -139,9 +159,9 @@ impl Load {
             }
             _ => (&mut self.request, None),
         };
-        for &at in &request.keys_at {
+        for digits in &request.numbers {
             let mut rest = number;
-            for digit in request.bytes[at..at + self.keys.width].iter_mut().rev() {
+            for digit in request.bytes[digits.clone()].iter_mut().rev() {
                 *digit = b'0' + (rest % 10) as u8;
                 rest /= 10;
             }
@@ -195,12 +215,9 @@ impl Request {
         let mut bytes = Vec::new();
         frame(&message, &mut bytes);
         let key = keys.key(0);
-        let is_key = |at: &usize| bytes[*at..].starts_with(&key);
-        let mut keys_at = Vec::new();
-        while let Some(at) = (keys_at.last().map_or(5, |last| last + keys.width)..bytes.len()).find(is_key) {
-            keys_at.push(at);
-        }
-        Request { path: Q::PATH, bytes, keys_at }
+        let ends = (key.len()..=bytes.len()).filter(|end| bytes[..*end].ends_with(&key));
+        let numbers = ends.map(|end| end - keys.width..end).collect();
+        Request { path: Q::PATH, bytes, numbers }
     }
 }
 
@@ -243,7 +260,7 @@ mod tests {
     #[test]
     fn puts_decode_as_what_was_meant() {
         for width in [8, 200] {
-            let keys = KeySpace::new(100, width).expect("keys");
+            let keys = KeySpace::new("/p", 100, width).expect("keys");
             let mut load = Load::put(keys, KeyOrder::Sequential, 256, 1);
             for number in [0, 1, 2] {
                 let put = PutRequest::decode(body(load.next().0)).expect("a put");
@@ -254,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_transaction_has_its_key_in_every_keyspace() {
-        let keys = KeySpace::new(100, 8).expect("keys");
+        let keys = KeySpace::new("/p", 100, 8).expect("keys");
         let request = Request::transaction(keys, &["a".into(), "b".into()], 256, true, 1);
         let mut load = Load::new(request, keys, KeyOrder::Sequential, 1);
         load.next();
@@ -269,7 +286,7 @@ mod tests {
 
     #[test]
     fn ranges_decode_and_random_keys_cover_the_space() {
-        let keys = KeySpace::new(50, 8).expect("keys");
+        let keys = KeySpace::new("/p", 50, 8).expect("keys");
         let mut load = Load::range(keys, KeyOrder::Random, true, 1);
         let mut seen = std::collections::BTreeSet::new();
         for _ in 0..1000 {
@@ -284,7 +301,7 @@ mod tests {
 
     #[test]
     fn a_mix_has_the_puts_that_were_asked_for() {
-        let keys = KeySpace::new(50, 8).expect("keys");
+        let keys = KeySpace::new("/p", 50, 8).expect("keys");
         let mut load = Load::mix(keys, KeyOrder::Random, 20, 16, 1);
         let mut puts = 0;
         for _ in 0..10_000 {
@@ -302,16 +319,16 @@ mod tests {
 
     #[test]
     fn sequential_keys_begin_again() {
-        let keys = KeySpace::new(2, 1).expect("keys");
+        let keys = KeySpace::new("/p", 2, 1).expect("keys");
         let mut load = Load::range(keys, KeyOrder::Sequential, false, 1);
         let mut key = || RangeRequest::decode(body(load.next().0)).expect("a range").key;
-        assert_eq!([key(), key(), key()], ["0", "1", "0"]);
+        assert_eq!([key(), key(), key()], ["/p/bench-0", "/p/bench-1", "/p/bench-0"]);
     }
 
     #[test]
     fn a_space_that_does_not_fit_its_width() {
-        assert!(KeySpace::new(100_000, 5).is_some());
-        assert!(KeySpace::new(100_001, 5).is_none());
-        assert!(KeySpace::new(0, 5).is_none());
+        assert!(KeySpace::new("/p", 100_000, 5).is_some());
+        assert!(KeySpace::new("/p", 100_001, 5).is_none());
+        assert!(KeySpace::new("/p", 0, 5).is_none());
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct Hits {
 pub(super) struct Report {
     pub(super) op: &'static str,
     pub(super) common: Common,
-    /// A phrase that describes the keys in the printed report, such as "of 8 bytes".
+    /// A phrase that describes the keys in the printed report, such as "under PREFIX/".
     pub(super) keys: String,
     pub(super) connections: u32,
     pub(super) endpoints: Vec<String>,

@@ -8,6 +8,7 @@ mod auth_genuine;
 mod bad_input;
 mod balance;
 mod caches;
+mod careful_commands;
 mod chaos;
 mod client;
 mod client_errors;

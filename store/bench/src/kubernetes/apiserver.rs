@@ -72,7 +72,7 @@ impl ApiServer {
         let clients = 0..common.clients.max(crate::FILL_CLIENTS);
         ApiServer {
             args: args.clone(),
-            pods: Pods::new(&args.shared().prefix, common.key_space as usize),
+            pods: Pods::new(&common.prefix, common.key_space as usize),
             revisions: vec![0; common.key_space as usize],
             missing: Vec::new(),
             written: None,

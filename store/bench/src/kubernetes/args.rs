@@ -49,9 +49,6 @@ pub(crate) enum Kubernetes {
 pub(crate) struct Shared {
     #[command(flatten)]
     pub(crate) common: Common,
-    /// What stands for /registry; refused if it holds other keys
-    #[arg(long, default_value = "/quorate-bench", value_parser = prefix)]
-    pub(crate) prefix: String,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -70,16 +67,6 @@ pub(crate) struct Watched {
     /// Ask for the previous value with each event
     #[arg(long)]
     pub(super) prev_kv: bool,
-}
-
-fn prefix(text: &str) -> Result<String, &'static str> {
-    match text.trim_end_matches('/') {
-        // A folder inside `/registry` is unsafe even if it is empty now: Kubernetes lists it, and would fail
-        // on this tool's values, which it cannot decode.
-        prefix if prefix.starts_with("/registry/") => Err("must not be inside Kubernetes' /registry"),
-        prefix if prefix.starts_with('/') && prefix.len() <= 256 => Ok(prefix.into()),
-        _ => Err("must be a path such as /test, of at most 256 bytes"),
-    }
 }
 
 fn value_bytes(text: &str) -> Result<usize, String> {

@@ -28,8 +28,8 @@ pub(super) const MAX_PODS: u64 = 100_000 * PER_NAMESPACE as u64;
 /// The characters of Kubernetes' generated names, in ascending order.
 const ALPHABET: &[u8] = b"2456789bcdfghjklmnpqrstvwxz";
 
-pub(super) struct Pods {
-    pub(super) prefix: String,
+pub(crate) struct Pods {
+    prefix: String,
     /// The keys of all pods, concatenated.
     keys: Bytes,
     /// Offsets into `keys`: the key of pod i is at `bounds[i]..bounds[i + 1]`.
@@ -37,7 +37,7 @@ pub(super) struct Pods {
 }
 
 impl Pods {
-    pub(super) fn new(prefix: &str, count: usize) -> Pods {
+    pub(crate) fn new(prefix: &str, count: usize) -> Pods {
         let mut keys = String::new();
         let mut bounds = vec![0];
         for pod in 0..count {
@@ -73,16 +73,16 @@ impl Pods {
 
     /// Returns the half-open range of the keys under `{prefix}{folder}/`. `folder` is empty, or a path such
     /// as `/pods`.
-    pub(super) fn interval(&self, folder: &str) -> (Bytes, Bytes) {
+    pub(crate) fn interval(&self, folder: &str) -> (Bytes, Bytes) {
         (format!("{}{folder}/", self.prefix).into(), format!("{}{folder}0", self.prefix).into())
     }
 
     /// Returns the number of the pod with this key. The pod may be from an earlier run that had more pods.
-    pub(super) fn number(&self, key: &[u8]) -> Option<usize> {
+    pub(crate) fn number(&self, key: &[u8]) -> Option<usize> {
         number(self.inside("/pods/", key)?)
     }
 
-    pub(super) fn is_event(&self, key: &[u8]) -> bool {
+    pub(crate) fn is_event(&self, key: &[u8]) -> bool {
         self.inside("/events/", key).and_then(|rest| number(rest.split_once('.')?.0)).is_some()
     }
 
@@ -92,7 +92,7 @@ impl Pods {
 }
 
 /// Returns the smallest key after `key`.
-pub(super) fn after(key: &[u8]) -> Bytes {
+pub(crate) fn after(key: &[u8]) -> Bytes {
     [key, b"\0"].concat().into()
 }
 

@@ -28,7 +28,7 @@ async fn serve(mut socket: DuplexStream) -> io::Result<()> {
 async fn a_stall_shows_in_the_latency_of_all_that_was_due() {
     let (socket, server) = tokio::io::duplex(4096);
     tokio::spawn(serve(server));
-    let load = Load::range(KeySpace::new(1, 8).expect("keys"), KeyOrder::Random, false, 1);
+    let load = Load::range(KeySpace::new("/p", 1, 8).expect("keys"), KeyOrder::Random, false, 1);
     let mut link =
         Link::new(Box::new(socket), Http2::new(RequestHeaders::new(load.path(), "a:1", false, &[])));
     let schedule = Schedule::new(Instant::now(), Length::Time(STALL / 2), Some(1000));

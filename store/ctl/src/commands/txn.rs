@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{BufRead, IsTerminal};
+use std::time::Duration;
 
 use clap::Parser;
 use quorate_api::proto::etcdserverpb as pb;
@@ -60,6 +61,9 @@ enum Protocol {
     ThreePhase,
 }
 
+/// How long standard input may stay open and silent after the third part, before the transaction is sent.
+const SURPLUS_TIMEOUT: Duration = Duration::from_millis(200);
+
 /// The parts of a transaction, by the name of the keyspace or topic.
 type Parts = BTreeMap<String, quorate::TransactionPart>;
 
@@ -83,6 +87,13 @@ impl Txn {
         let stdin = std::io::stdin();
         let prompts = self.interactive || stdin.is_terminal();
         let mut parts = read(&mut stdin.lock(), prompts)?;
+        if !stdin.is_terminal()
+            && let Some(line) = surplus_line()
+        {
+            return Err(ClientError::Input(format!(
+                "`{line}`: it stands after the third part, and each empty line ends a part. Nothing was sent"
+            )));
+        }
         if parts.keys().any(|keyspace| !keyspace.is_empty()) {
             return commit(context, parts, self.protocol).await;
         }
@@ -150,6 +161,18 @@ fn read(input: &mut dyn BufRead, prompts: bool) -> Result<Parts, ClientError> {
     Ok(parts)
 }
 
+/// Returns the next line of standard input that is not empty. A program may keep the input open while it
+/// waits for the answer, so this does not wait for the end.
+fn surplus_line() -> Option<String> {
+    let (sender, receiver) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        let mut lines = std::io::stdin().lock().split(b'\n').map_while(Result::ok);
+        let _ = sender.send(lines.find(|line| !line.trim_ascii().is_empty()));
+    });
+    let line = receiver.recv_timeout(SURPLUS_TIMEOUT).ok()??;
+    Some(String::from_utf8_lossy(line.trim_ascii()).into_owned())
+}
+
 /// Reads lines up to an empty line or the end of the input.
 fn part(input: &mut dyn BufRead) -> Result<Vec<String>, ClientError> {
     let mut lines = Vec::new();
@@ -175,6 +198,13 @@ fn each(
     for line in lines {
         if let Some(name) = line.strip_prefix('@') {
             keyspace = name.trim();
+            if keyspace.contains(char::is_whitespace) {
+                return Err(ClientError::Input(format!("`{line}`: write `@NAME` on a line of its own")));
+            }
+            // A name without lines gets a part too, so that the server refuses it if it is unknown.
+            if !keyspace.is_empty() {
+                parts.entry(keyspace.to_owned()).or_default();
+            }
             continue;
         }
         add(line, keyspace.starts_with(PART_PREFIX), parts.entry(keyspace.to_owned()).or_default())
@@ -264,6 +294,7 @@ mod tests {
             ("value(a) = 1\n", "`value(a) = 1`"),
             ("\nput a\n", "needs a value"),
             ("\nwatch a\n", "watch"),
+            ("\n@orders put k v\n", "`@orders put k v`"),
             ("\nget a --frobnicate\n", "--frobnicate"),
             ("\nget \"a\n", "quote"),
         ] {
