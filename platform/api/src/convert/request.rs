@@ -45,8 +45,10 @@ impl TryFrom<pb::RangeRequest> for Range {
         let sort = sort_order(request.sort_order).and_then(|o| Ok((o, sort_target(request.sort_target)?)));
         let (sort_order, sort_target) =
             sort.map_err(|unknown| if request.key.is_empty() { Error::EmptyKey } else { unknown })?;
+        // Without an order, the state machine would apply the limit before it sorts, as etcd does.
+        let is_implied = sort_order == SortOrder::None && sort_target != SortTarget::Key;
         Ok(Range {
-            sort_order,
+            sort_order: if is_implied { SortOrder::Ascend } else { sort_order },
             sort_target,
             range: KeyRange { key: request.key, end: request.range_end },
             limit: request.limit,

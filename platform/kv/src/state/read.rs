@@ -136,9 +136,9 @@ impl<S: Storage> State<S> {
     fn find(&self, query: &Range, at: i64, count: usize, meter: &mut dyn Meter) -> Option<Vec<RangeHit>> {
         let by_key = query.sort_target == SortTarget::Key;
         let filters = Filters::of(query);
-        // With a sort target other than the key but no sort order, etcd applies the limit before it sorts.
-        // The page then has the first keys, not those with the smallest values of the target. Clients can
-        // observe this behaviour, so it is reproduced here.
+        // With a sort target other than the key but no sort order, the limit applies before sorting. The API
+        // always names an order, so only entries that releases up to 0.5 have proposed lack one. Replicas
+        // store the results of transactions across groups, so all releases must answer those entries alike.
         let early = by_key || (query.sort_order == SortOrder::None && !filters.any());
         let most = match usize::try_from(query.limit) {
             Ok(limit) if limit > 0 && early => limit.saturating_add(1),

@@ -68,6 +68,7 @@ mod shared_threads;
 mod sick_member;
 mod snapshot_saves;
 mod snapshots;
+mod sorted_ranges;
 mod status;
 mod tls;
 mod topics;

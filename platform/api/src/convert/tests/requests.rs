@@ -84,6 +84,7 @@ fn sort_numbers() {
     ];
     for (order, wanted_order) in orders {
         for (target, wanted_target) in targets {
+            let wanted_order = if order == 0 && target != 0 { SortOrder::Ascend } else { wanted_order };
             assert_eq!(range(order, target, "k"), Ok((wanted_order, wanted_target)));
         }
     }

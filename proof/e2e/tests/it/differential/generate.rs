@@ -127,6 +127,10 @@ impl Generator {
         if self.random.percent(40) {
             range.sort_order = self.random.below(3) as i32;
             range.sort_target = if in_txn { 0 } else { self.random.below(5) as i32 };
+            // Without an order, etcd applies the limit before it sorts.
+            if range.sort_order == 0 && range.sort_target != 0 && range.limit > 0 {
+                range.sort_order = 1;
+            }
         }
         range
     }
