@@ -54,7 +54,7 @@ pub(crate) struct Mirror {
     command: Option<Command>,
     /// Serve the files of this URL on this port; on 127.0.0.1 unless an address is given. Repeat the flag for
     /// each origin. After the URL, `,allow-post` passes on every POST, `,path-tokens` says that a path may
-    /// work only once, and `,registry=NAME` refuses containerd's requests for other registries
+    /// work only once, and `,registry=NAME` names the registry for containerd, if it is not the URL's host
     #[arg(long, group = "ports", value_name = "[ADDRESS:]PORT=URL")]
     origin: Vec<OriginPort>,
     /// Serve PUT and GET by name on this port, for ccache, sccache, Bazel and Gradle

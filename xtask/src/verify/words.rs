@@ -22,7 +22,7 @@ const OURS: &[&str] = &[
 /// Hosts that may be linked to.
 // The last four occur in identifiers of formats: the SVG namespace, Debian's copyright format, the
 // namespace of S3's XML, and the groups in its ACLs.
-const HOSTS: [&str; 7] = [
+const HOSTS: [&str; 8] = [
     "github.com",
     "docs.rs",
     "www.apache.org",
@@ -30,6 +30,7 @@ const HOSTS: [&str; 7] = [
     "www.debian.org",
     "s3.amazonaws.com",
     "acs.amazonaws.com",
+    "registry-1.docker.io",
 ];
 
 /// Suffixes of host names that are always allowed: those reserved for examples (RFC 2606), and the suffix of

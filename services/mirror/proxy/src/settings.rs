@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use crate::web::target;
-use crate::web::url::{HostPattern, Url, host_and_port};
+use crate::web::url::{HostPattern, Server, Url, host_and_port};
 
 pub(crate) const PEER_PORT: u16 = 2370;
 
@@ -51,7 +51,7 @@ pub struct OriginPort {
     pub(crate) address: SocketAddr,
     /// The origin's base URL. Its path does not end with a slash, and may be empty.
     pub(crate) url: Url,
-    /// The registries that containerd may ask this port for; any if there are none.
+    /// The registries that containerd may ask this port for.
     pub(crate) registries: Vec<String>,
     pub(crate) allows_post: bool,
     /// A path may hold a token, which may work only once.
@@ -105,8 +105,25 @@ impl FromStr for OriginPort {
             .filter(|url| !target::climbs(url.path()))
             .ok_or("expected a URL that begins with http:// or https://, without credentials or `..`")?;
         url.target.truncate(url.target.trim_end_matches('/').len());
+        if registries.is_empty() {
+            registries = registry_names(&url.server);
+        }
         Ok(OriginPort { address: listen_address(address)?, url, registries, allows_post, has_path_tokens })
     }
+}
+
+/// Returns the names by which images refer to the registry at this server.
+fn registry_names(server: &Server) -> Vec<String> {
+    let authority = server.authority();
+    let mut names = vec![authority.clone()];
+    if host_and_port(&authority).is_some_and(|(_, port)| port.is_none()) {
+        names.push(format!("{authority}:{}", server.port));
+    }
+    // Clients know that Docker Hub's images are served by a host of another name.
+    if authority == "registry-1.docker.io" {
+        names.push("docker.io".into());
+    }
+    names
 }
 
 impl FromStr for StorePort {
@@ -149,5 +166,20 @@ mod tests {
         assert!("[::]:1,read-only".parse::<StorePort>().unwrap().is_read_only);
         assert_eq!(Settings::parse_peer_address("::1").unwrap().to_string(), "[::1]:2370");
         assert!("1,readonly".parse::<StorePort>().is_err());
+    }
+
+    #[test]
+    fn a_port_stands_for_the_registry_of_its_origin_unless_others_are_named() {
+        for (origin, names) in [
+            ("https://example.org/path", &["example.org", "example.org:443"][..]),
+            ("http://[::1]:5000", &["[::1]:5000"]),
+            (
+                "https://registry-1.docker.io",
+                &["registry-1.docker.io", "registry-1.docker.io:443", "docker.io"],
+            ),
+            ("https://example.org,registry=two.test", &["two.test"]),
+        ] {
+            assert_eq!(format!("1={origin}").parse::<OriginPort>().expect(origin).registries, names);
+        }
     }
 }

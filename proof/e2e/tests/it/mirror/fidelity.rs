@@ -152,6 +152,16 @@ fn a_request_that_returns_to_its_mirror_is_refused() {
 }
 
 #[test]
+fn a_port_serves_only_the_registry_of_its_origin() {
+    let origin = Origin::of(b"manifest");
+    let node = Node::start(&[&origin.flag()]);
+    let own = origin.url.trim_start_matches("http://");
+    for (registry, status) in [(own, 200), ("other.test", 404), ("127.0.0.1", 404)] {
+        assert_eq!(node.get(&format!("/v2/app/manifests/1?ns={registry}")).status, status, "{registry}");
+    }
+}
+
+#[test]
 fn a_port_that_names_its_registries_refuses_others() {
     let origin = Origin::of(b"manifest");
     let node = Node::start(&[&format!("{},registry=one.test,registry=two.test:5000", origin.flag())]);

@@ -124,9 +124,7 @@ impl Downloads {
                 "this mirror is its own origin: see --origin",
             ));
         }
-        if !self.registries.is_empty()
-            && target::registry(target).is_some_and(|it| !self.registries.contains(&it))
-        {
+        if target::registry(target).is_some_and(|it| !self.registries.contains(&it)) {
             return Err(Refusal::new(
                 StatusCode::NOT_FOUND,
                 "this port stands for another registry: see --origin",
