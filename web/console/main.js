@@ -177,7 +177,7 @@ export class Console {
     this.page = page;
     this.path = path;
     // A question must not outlive the page that it is about.
-    for (const action of Object.values(page?.actions ?? {})) if (action.asked) action.clear();
+    for (const action of Object.values(page?.actions ?? {})) action.withdraw();
     page?.show?.((key && toText(key)) ?? "", key);
     void page?.list?.().load();
   }

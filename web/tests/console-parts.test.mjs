@@ -350,7 +350,7 @@ test("deleting the only object of the last page turns back", async () => {
   api.call = async (_, request = {}) => ({ objects: [...keys].filter((key) => key > Reflect.get(request, "after")).map((key) => ({ key })) });
   const objects = new Objects(api, () => {});
   objects.turn({ after: "a" });
-  await objects.delete("", "b");
+  await objects.delete("", { key: "b", size: 0, modified: 0, etag: "" });
   assert.deepEqual(objects.turned, []);
 });
 

@@ -10,7 +10,7 @@ import { fromText, spell } from "../console/bytes.js";
 import { follow } from "../console/etcd/models/follow.js";
 import { withPrefix } from "../console/ranges.js";
 import { launch } from "./chromium.mjs";
-import { dev, end, etcdctl, members } from "./processes.mjs";
+import { dev, end, etcdctl, freePorts, members, quorate } from "./processes.mjs";
 
 /** @import { Browser, BrowserContext, BrowserContextOptions, Page } from "playwright-core" */
 
@@ -169,6 +169,129 @@ test("a key's history goes back beyond its deletion", async () => {
   const history = await page.locator(".history li").allInnerTexts();
   const values = history.map((line) => line.split(/\s+/u).at(-1));
   assert.deepEqual(values, ["three", "deleted", "two", "one"]);
+});
+
+/** @param {Page} page */
+const confirmation = (page) => page.getByRole("alertdialog").getByRole("button").first();
+
+test("one gesture never deletes a key, and the question can be cancelled", async () => {
+  etcdctl(url, "put", "twice", "kept");
+  const page = await open("#keys/twice");
+  /** @type {string[]} */
+  const writes = [];
+  page.on("request", (request) => request.postData()?.includes("request_delete_range") && writes.push(request.url()));
+  // Wherever the question appears, the second tap may hit it as soon as it is drawn.
+  await page.getByRole("button", { name: "Delete", exact: true }).evaluate(async (button) => {
+    /** @type {HTMLElement} */ (button).click();
+    await new Promise(requestAnimationFrame);
+    /** @type {HTMLElement} */ (document.querySelector("button.danger")).click();
+  });
+  assert.equal(etcdctl(url, "get", "twice"), "twice\nkept\n");
+  // The second click of a slow double click comes when the button is enabled.
+  await confirmation(page).click({ trial: true });
+  await confirmation(page).dispatchEvent("click", { detail: 2 });
+  await click(page, "Cancel");
+  await page.getByRole("alertdialog").waitFor({ state: "detached" });
+  await click(page, "Delete");
+  await click(page, "Edit");
+  await page.getByRole("textbox", { name: "Value" }).waitFor();
+  await click(page, "Cancel");
+  await page.locator("pre.value", { hasText: "kept" }).waitFor();
+  assert.deepEqual([await page.getByRole("alertdialog").count(), writes], [0, []]);
+});
+
+test("only the value that the user has seen is deleted", async () => {
+  etcdctl(url, "put", "doomed", "seen");
+  const page = await open("#keys/doomed");
+  await click(page, "Delete");
+  await page.locator("button.danger").waitFor();
+  etcdctl(url, "put", "doomed", "watched");
+  await page.locator("pre.value", { hasText: "watched" }).waitFor();
+  assert.equal(await page.locator("button.danger").count(), 0);
+  // Without its watch the page learns nothing of the change, until the store refuses.
+  await page.route("**/v3/watch", (route) => route.abort());
+  await page.reload();
+  await click(page, "Delete");
+  etcdctl(url, "put", "doomed", "unseen");
+  await confirmation(page).click();
+  await page.getByText("It was not deleted.").waitFor();
+  await page.locator("pre.value", { hasText: "unseen" }).waitFor();
+  await click(page, "Delete");
+  await confirmation(page).click();
+  await page.getByText("There is no such key now.").waitFor();
+  assert.equal(etcdctl(url, "get", "doomed"), "");
+});
+
+test("a search leads to the history of a deleted key", async () => {
+  for (const words of [["put", "late", "one"], ["del", "late"], ["put", "late", "two"], ["del", "late"]]) etcdctl(url, ...words);
+  const page = await open("#keys");
+  await page.getByRole("searchbox").fill("late");
+  await page.getByRole("link", { name: "History of “late”" }).click();
+  await page.locator(".history li").nth(3).waitFor();
+  const history = await page.locator(".history li").allInnerTexts();
+  assert.deepEqual(history.map((line) => line.split(/\s+/u).at(-1)), ["deleted", "two", "deleted", "one"]);
+  await page.getByText("There is no such key now.").waitFor();
+});
+
+test("an object that was replaced after the question is not deleted", async () => {
+  const page = await open("#buckets");
+  await page.getByLabel("Bucket", { exact: true }).fill("replaced");
+  await click(page, "Create bucket");
+  await page.getByRole("link", { name: "replaced" }).click();
+  const put = async (/** @type {string} */ text) => {
+    const object = { bucket: "replaced", key: "a", size: text.length, data: base64(text), replace: true };
+    const response = await fetch(`${url}/v3/files/object/put`, { method: "POST", body: JSON.stringify(object) });
+    assert.match(await response.text(), /etag/u);
+  };
+  await put("seen");
+  await click(page, "Delete a");
+  await put("unseen");
+  await confirmation(page).click();
+  await page.getByText("Working …").waitFor({ state: "detached" });
+  await page.getByRole("alertdialog").waitFor({ state: "detached" });
+  assert.equal((await new Api(url).call("files/object/list", { bucket: "replaced" })).objects?.length, 1);
+  await page.getByText("was not deleted").waitFor();
+  await page.getByRole("cell", { name: "6 B" }).waitFor();
+  await click(page, "Delete a");
+  await confirmation(page).click();
+  await page.getByRole("button", { name: "Delete a" }).waitFor({ state: "detached" });
+});
+
+test("an edit withdraws the question of its form", async () => {
+  quorate(url, "vhost", "create", "edited");
+  const page = await open("#vhosts/edited");
+  /** @type {string[]} */
+  const bodies = [];
+  page.on("request", (request) => request.url().endsWith("/queue/publish") && bodies.push(request.postDataJSON().body));
+  const body = page.getByLabel("Body", { exact: true });
+  const publish = page.getByRole("form", { name: "Publish" }).getByRole("button");
+  await body.fill("first");
+  await publish.click();
+  await page.getByRole("alertdialog").waitFor();
+  await body.fill("corrected");
+  await page.evaluate(() => new Promise(requestAnimationFrame));
+  assert.equal(await page.getByRole("alertdialog").count(), 0);
+  await publish.click();
+  await confirmation(page).click();
+  await page.getByText("no queue takes the message").waitFor();
+  assert.deepEqual(bodies, [base64("corrected")]);
+});
+
+test("a cache's new password shows only on its own page", async () => {
+  for (const name of ["left", "right"]) quorate(url, "cache", "create", name, "--memory=8MB", `--port=${await freePorts()}`);
+  const page = await open("#caches/left");
+  const go = async (/** @type {string} */ name) => {
+    await page.evaluate((hash) => { location.hash = hash; }, `#caches/${name}`);
+    await page.getByRole("button", { name: `Delete ${name}` }).waitFor();
+  };
+  await click(page, "New password");
+  await confirmation(page).click();
+  const password = await page.locator(".secret pre").innerText();
+  await go("right");
+  assert.equal(await page.locator(".secret").count(), 0);
+  // It cannot be read again, so leaving the page must not lose it.
+  await go("left");
+  assert.equal(await page.locator(".secret pre").innerText(), password);
 });
 
 test("a level of the tree has its folders, however full they are", async () => {

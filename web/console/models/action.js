@@ -2,12 +2,20 @@
 
 import { reason } from "../api.js";
 
+/** Milliseconds before a question can be confirmed. It may appear under the pointer, or under a finger that taps twice. */
+const ARMING = 500;
+
+/**
+ * @template T
+ * @typedef {{ question: string, verb: string, work: () => Promise<T>, isArmed: boolean }} Asked
+ */
+
 /** @template [T=unknown] */
 export class Action {
   /** @param {() => void} changed */
   constructor(changed) {
     this.changed = changed;
-    /** What is to be done once it is confirmed. @type {{ question: string, verb: string, work: () => Promise<T> } | null} */
+    /** What is to be done once it is confirmed. @type {Asked<T> | null} */
     this.asked = null;
     this.isBusy = false;
     this.error = "";
@@ -22,7 +30,22 @@ export class Action {
    */
   ask(question, verb, work) {
     this.clear();
-    this.asked = { question, verb, work };
+    const asked = { question, verb, work, isArmed: false };
+    this.asked = asked;
+    setTimeout(() => {
+      asked.isArmed = true;
+      this.changed();
+    }, ARMING);
+  }
+
+  /** @param {Asked<T>} asked the question on the screen, which may have been withdrawn since it was drawn */
+  confirm(asked) {
+    if (asked === this.asked && asked.isArmed) void this.run(asked.work);
+  }
+
+  /** Withdraws the question, because its subject has changed. */
+  withdraw() {
+    if (this.asked) this.clear();
   }
 
   clear() {

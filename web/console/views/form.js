@@ -17,7 +17,7 @@ export function field(label, name, props = {}) {
 }
 
 /**
- * A form in one line. It is emptied once it has succeeded.
+ * A form in one line. It is emptied once it has succeeded, unless it was edited meanwhile. An edit withdraws its question.
  *
  * @param {Words} words
  * @param {Action} action
@@ -34,14 +34,15 @@ export function form(words, action, verb, fields, work, question) {
     const value = (/** @type {string} */ name) => String(data.get(name) ?? "");
     const submit = async () => {
       const result = await work(value);
-      element.reset();
+      if (JSON.stringify([...new FormData(element)]) === JSON.stringify([...data])) element.reset();
       return result;
     };
     if (question) action.ask(question(value), verb, submit);
     else await action.run(submit);
   };
+  const props = { key: verb, onsubmit, oninput: question && (() => action.withdraw()), "aria-label": verb };
   return [
-    h("form.create", { key: verb, onsubmit, "aria-label": verb }, fields, h("button.main", { disabled: action.isBusy }, verb)),
+    h("form.create", props, fields, h("button.main", { disabled: action.isBusy }, verb)),
     h("div.sticky", { key: `outcome ${verb}` }, outcome(words, action)),
   ];
 }
@@ -58,7 +59,9 @@ export function outcome(words, action) {
   if (action.isBusy) return h("p.soft", { key: "busy", role: "status" }, words.working);
   if (error !== "") return h("div.bar.refusal", { key: "refusal" }, problem(words, error), close(words.close));
   if (!asked) return null;
-  const confirm = button(asked.verb, () => void action.run(asked.work), { class: "danger" });
+  // The second click of a double click never confirms, however slow the user's setting for it is.
+  const onclick = (/** @type {Event} */ event) => /** @type {UIEvent} */ (event).detail < 2 && action.confirm(asked);
+  const confirm = button(asked.verb, onclick, { class: "danger", disabled: !asked.isArmed });
   return h(
     "div.bar.question",
     { key: "question", role: "alertdialog", "aria-label": asked.question },

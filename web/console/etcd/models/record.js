@@ -3,6 +3,7 @@
 
 import { Failure, reason } from "../../api.js";
 import { fromBase64, fromHex, fromText, isText, toBase64, toHex, toText } from "../../bytes.js";
+import { Action } from "../../models/action.js";
 import { single } from "../../ranges.js";
 import { follow } from "./follow.js";
 
@@ -42,8 +43,8 @@ export class KeyRecord {
     /** How the value is shown: in hexadecimal, and with its end if it is long. */
     this.isHex = false;
     this.isWhole = false;
-    /** The user has been asked whether the key is to be deleted. */
-    this.isSure = false;
+    /** Its result is false if the key had changed, and was therefore not deleted. @type {Action<boolean>} */
+    this.removal = new Action(changed);
     this.ended = new AbortController();
   }
 
@@ -64,7 +65,7 @@ export class KeyRecord {
       const { header, record } = await this.#read(0);
       if (record) this.history = [record];
       this.isLoaded = true;
-      void this.#follow(Number(header.revision) + 1);
+      void this.#follow(Number(header.revision), record === null);
     });
     if (this.isLoaded) await this.older();
   }
@@ -93,17 +94,12 @@ export class KeyRecord {
     this.changed();
   }
 
-  /** Ask whether the key is to be deleted. */
-  ask() {
-    this.isSure = true;
-    this.#say("");
-  }
-
   /** Begin to write another value. A text box would change some characters, so values that have these are written in hexadecimal. */
   edit() {
     const value = this.current?.value ?? new Uint8Array();
     const isHex = !isText(value) || value.includes(13);
     this.draft = { text: isHex ? toHex(value) : (toText(value) ?? ""), isHex, base: this.current?.revision ?? 0 };
+    this.removal.clear();
     this.#say("");
   }
 
@@ -141,14 +137,25 @@ export class KeyRecord {
     if (!draft || !value) return;
     const key = toBase64(this.key);
     const put = { key, value: toBase64(value), ignore_lease: draft.base !== 0 };
-    if (await this.#write(draft.base, { request_put: put })) this.draft = null;
+    this.isWriting = true;
+    await this.#run(async () => {
+      this.isSaved = (await this.#write(draft.base, { request_put: put })) > 0;
+    });
+    if (this.isSaved) this.draft = null;
+    this.isWriting = false;
     this.changed();
   }
 
-  /** @returns {Promise<void>} */
-  async remove() {
-    this.isSure = false;
-    await this.#write(this.current?.revision ?? 0, { request_delete_range: { key: toBase64(this.key) } });
+  /**
+   * Returns false if the key has changed.
+   *
+   * @param {number} base the revision of the value that the user has agreed to delete
+   */
+  async remove(base) {
+    this.#say("");
+    const revision = await this.#write(base, { request_delete_range: { key: toBase64(this.key) } });
+    if (revision > 0) this.#take({ isPut: false, key: this.key, value: new Uint8Array(), revision, version: 0, lease: "0" });
+    return revision > 0;
   }
 
   /** The bytes of the draft; null if they are not hexadecimal digits. */
@@ -162,33 +169,41 @@ export class KeyRecord {
   }
 
   /**
-   * Returns true if it is done, and false if the key has changed since `base`, or the store refuses.
+   * Returns the revision of the change, or 0 if the key has changed since `base`.
    *
    * @param {number} base the revision of the key's last change; 0 if there must be no such key
    * @param {object} operation
    */
   async #write(base, operation) {
-    let isDone = false;
-    this.isWriting = true;
-    await this.#run(async () => {
-      const key = toBase64(this.key);
-      const compare = [{ key, target: "MOD", result: "EQUAL", mod_revision: String(base) }];
-      const { succeeded = false } = await this.api.call("kv/txn", { compare, success: [operation] });
-      isDone = succeeded;
-      // The newest value arrives with the changes, too; they may be late.
-      this.#take((await this.#read(0)).record);
-    });
-    this.isWriting = false;
-    this.isSaved = isDone;
-    this.changed();
-    return isDone;
+    const compare = [{ key: toBase64(this.key), target: "MOD", result: "EQUAL", mod_revision: String(base) }];
+    const { header, succeeded } = await this.api.call("kv/txn", { compare, success: [operation] });
+    // The newest value arrives with the changes, too; they may be late. The write stands even if this read fails.
+    await this.#read(0).then(({ record }) => this.#take(record), (error) => this.#say(reason(error)));
+    return succeeded ? Number(header.revision) : 0;
   }
 
-  /** @param {number} start */
-  async #follow(start) {
+  /**
+   * No read finds the history of a deleted key, so the watch of an absent key begins at the first revision.
+   *
+   * @param {number} opened the revision at which the key was read
+   * @param {boolean} isAbsent
+   */
+  async #follow(opened, isAbsent) {
+    /** Newest first. @type {Change[]} */
+    let past = [];
+    let isCompacted = false;
     try {
-      for await (const { changes } of follow(this.api, [single(this.key)], start, this.ended.signal)) {
-        for (const change of changes) this.#take(change);
+      for await (const { changes, compacted } of follow(this.api, [single(this.key)], isAbsent ? 1 : opened + 1, this.ended.signal)) {
+        isCompacted ||= compacted > 0;
+        const older = changes.filter(({ revision }) => revision <= opened);
+        past = [...older.toReversed(), ...past].slice(0, KEPT);
+        // After a put, at least its deletion is still to come.
+        if (older.at(-1)?.isPut === false) {
+          this.history = [...this.history.filter(({ revision }) => revision > opened), ...past];
+          const isWhole = past.length < KEPT && past.at(-1)?.version === 1;
+          this.beginning = !isWhole ? "" : isCompacted ? "compacted" : "created";
+        }
+        for (const change of changes.slice(older.length)) this.#take(change);
         if (changes.length > 0) this.changed();
       }
     } catch (error) {
@@ -198,7 +213,9 @@ export class KeyRecord {
 
   /** @param {Change | null} change */
   #take(change) {
-    if (change && change.revision > (this.history[0]?.revision ?? 0)) this.history = [change, ...this.history];
+    if (!change || change.revision <= (this.history[0]?.revision ?? 0)) return;
+    this.history = [change, ...this.history];
+    this.removal.withdraw();
   }
 
   /**
@@ -238,7 +255,7 @@ export class KeyRecord {
   /**
    * The changes before the one that created the key.
    *
-   * @param {number} created 0 if the key is not there
+   * @param {number} created 0 if the key is not there, in which case `#follow` finds its history
    */
   async #readBefore(created) {
     /** @type {"created" | "compacted"} */

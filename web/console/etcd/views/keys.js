@@ -78,6 +78,8 @@ function tools({ key: text }, keys) {
 function list(words, keys) {
   const { search, root } = keys;
   if (search) {
+    const typed = keyHash(fromText(keys.text));
+    const isAbsent = search.isDone && !search.found.some((key) => keyHash(key) === typed);
     return [
       h(
         "p.soft",
@@ -86,6 +88,7 @@ function list(words, keys) {
         words.key.found(search.found.length, search.searched),
       ),
       h("ul.level", {}, search.found.map((key) => h("li", { key: keyHash(key) }, keyLink(key)))),
+      isAbsent && h("p", {}, h("a.key", { href: typed }, words.key.historyOf(keys.text))),
     ];
   }
   if (!root || (root.isLoading && root.entries.length === 0)) return h("p.soft", {}, words.loading);

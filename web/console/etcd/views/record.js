@@ -3,6 +3,7 @@
 import { hex } from "../../api.js";
 import { isText, spell, toHex } from "../../bytes.js";
 import { h } from "../../dom.js";
+import { outcome } from "../../views/form.js";
 import { button, preview, problem, size } from "../../views/parts.js";
 
 /** @typedef {import('../text.js').Words} Words */
@@ -38,7 +39,7 @@ export function recordView(words, record, session) {
  */
 function present(words, record, mayWrite) {
   const { key: text } = words;
-  const { current } = record;
+  const { current, removal } = record;
   return [
     current ? [facts(words, current), valueView(words, record, current)] : h("p.soft", {}, text.absent),
     mayWrite
@@ -46,20 +47,12 @@ function present(words, record, mayWrite) {
           "div.bar",
           {},
           button(current ? text.edit : text.create, () => record.edit(), { class: "main" }),
-          current && remove(words, record),
+          current && button(text.delete, () => removal.ask(text.sureDelete, text.delete, () => record.remove(current.revision))),
         )
       : h("p.soft", {}, text.readOnly),
+    outcome(words, removal),
+    removal.result === false && problem(words, text.notDeleted),
   ];
-}
-
-/**
- * @param {Words} words
- * @param {KeyRecord} record
- */
-function remove({ key: text }, record) {
-  return record.isSure
-    ? button(text.sureDelete, () => void record.remove(), { class: "danger" })
-    : button(text.delete, () => record.ask());
 }
 
 /**

@@ -2,13 +2,14 @@
 
 import { Failure, reason } from "../../api.js";
 import { fromBase64, spell, toBase64, toText } from "../../bytes.js";
-import { createActions } from "../../models/action.js";
+import { Action, createActions } from "../../models/action.js";
 import { List } from "../../models/lists.js";
 import { decode, encode } from "../resp.js";
 
 /** @typedef {import('../../api.js').Api} Api */
 /** @typedef {import('../../api.js').Answer} Answer */
 /** @typedef {Awaited<ReturnType<typeof readCache>>} Cache */
+/** @typedef {Record<"remove" | "change" | "password", Action<any>>} Actions */
 /** @typedef {{ id: number, db: string, pattern: string, cursor: string }} Scan */
 
 /** Caches or keys on a page, and the requests that may be made to fill a page of keys. */
@@ -33,7 +34,11 @@ export class Caches {
     this.api = api;
     this.changed = changed;
     this.name = "";
-    this.actions = createActions(changed, "create", "remove", "change", "password");
+    /** @type {Action<any>} */
+    this.creation = new Action(changed);
+    /** The actions of each page that was open. A password stays with its page until it is closed. @type {Map<string, Actions>} */
+    this.opened = new Map();
+    this.actions = this.#actionsOf("");
     this.list = new List((pages) => readCaches(api, "", pages), changed);
     /** @type {List<Awaited<ReturnType<typeof readKeys>>> | null} */
     this.keys = null;
@@ -42,9 +47,22 @@ export class Caches {
   /** @param {string} name empty for all caches */
   open(name) {
     this.name = name;
+    this.actions = this.#actionsOf(name);
     this.actions.change.clear();
     this.list = new List((pages) => readCaches(this.api, name, pages), this.changed);
     this.keys = null;
+  }
+
+  /** @param {string} name */
+  #actionsOf(name) {
+    const actions = this.opened.get(name) ?? createActions(this.changed, "remove", "change", "password");
+    this.opened.set(name, actions);
+    return actions;
+  }
+
+  /** Stops showing the password with which a cache was created, since it no longer works. @param {string} name */
+  forgetFirstPassword(name) {
+    if (this.creation.result?.name === name) this.creation.clear();
   }
 
   /** Keys are read only on request, since the reads count as hits. @param {Scan} scan */

@@ -36,10 +36,15 @@ function cachesView(words, members, model) {
 }
 
 /** @param {Words} words @param {Members} members @param {Caches} model @param {Cache} cache */
-function cacheRow(words, members, { api, list, actions }, cache) {
+function cacheRow(words, members, model, cache) {
+  const { api, list, actions } = model;
   const { locale, cache: text } = words;
   const { name, settings, shards, resharding, figures } = cache;
-  const remove = () => api.change("cache/delete", { id: cache.id }).then(() => list.load());
+  const remove = async () => {
+    await api.change("cache/delete", { id: cache.id });
+    model.forgetFirstPassword(name);
+    await list.load();
+  };
   const ask = () => void askDeletion(words, api, actions.remove, words.edit.sureDelete(name), remove);
   const numbers = figures && [
     formatUsage(figures.used, figures.limit),
@@ -124,7 +129,9 @@ function keysCard(words, model, id) {
 export function cachesPage({ api, cluster, changed }) {
   const caches = new Caches(api, changed);
   return {
-    actions: caches.actions,
+    get actions() {
+      return caches.actions;
+    },
     list: () => caches.list,
     show: (path) => caches.open(path),
     view(words) {

@@ -29,7 +29,7 @@ function passwordBox(words, action) {
 }
 
 /** @param {Words} words @param {Caches} model */
-export function createForm(words, { api, list, actions }) {
+export function createForm(words, { api, list, creation }) {
   const { cache, edit: text } = words;
   const fields = [
     field(cache.name, "name", { required: true, maxlength: 63 }),
@@ -53,11 +53,12 @@ export function createForm(words, { api, list, actions }) {
     };
     return { name, password: await createCache(api, name, settings, parameters(value)).finally(() => void list.load()) };
   };
-  return [form(words, actions.create, text.create, fields, create), passwordBox(words, actions.create)];
+  return [form(words, creation, text.create, fields, create), passwordBox(words, creation)];
 }
 
 /** @param {Words} words @param {Caches} model @param {import('../models/caches.js').Cache} cache */
-export function changeCard(words, { api, list, actions }, { id, name, settings, figures }) {
+export function changeCard(words, model, { id, name, settings, figures }) {
+  const { api, list, actions } = model;
   const { cache, edit: text } = words;
   if (!settings.complete) return problem(words, text.unfinished);
   const isSharded = settings.options?.shards > 0;
@@ -91,8 +92,8 @@ export function changeCard(words, { api, list, actions }, { id, name, settings, 
     if (settings.options?.memcached_port && !(await api.call("cache/list")).has_client_certificates) throw new Failure(text.noLogin, 9);
     const password = randomPassword();
     await configure(api, id, { requirepass: password });
-    if (actions.create.result?.name === name) actions.create.clear();
-    return { name, password };
+    model.forgetFirstPassword(name);
+    return { id, name, password };
   };
   return card(
     text.change,
@@ -100,6 +101,7 @@ export function changeCard(words, { api, list, actions }, { id, name, settings, 
     actions.change.result && h("p.good", { role: "status" }, words.saved),
     button(text.renew, () => actions.password.ask(text.sureRenew(name), text.renew, renew)),
     outcome(words, actions.password),
-    passwordBox(words, actions.password),
+    // Another cache may have taken the name since.
+    actions.password.result?.id === id && passwordBox(words, actions.password),
   );
 }

@@ -105,10 +105,9 @@ export class Objects {
     return new List(() => read(this.api, request), this.changed);
   }
 
-  /** @param {string} bucket @param {string} key */
-  async delete(bucket, key) {
-    await this.api.change("files/object/delete", { bucket, key });
-    await this.list.load();
+  /** Fails if the object has other content by now. @param {string} bucket @param {Summary} object as the user saw it */
+  async delete(bucket, { key, etag }) {
+    await this.api.change("files/object/delete", { bucket, key, etag }).finally(() => this.list.load());
     const page = this.list.content;
     if (this.turned.length > 0 && page?.next === null && page.objects.length + page.folders.length === 0) this.turn(null);
   }

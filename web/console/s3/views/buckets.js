@@ -72,6 +72,7 @@ function accessView(words, { api }, list, actions) {
   };
   const remove = async (/** @type {string} */ id) => {
     await api.change("files/key/delete", { id });
+    if (actions.accessKey.result?.id === id) actions.accessKey.clear();
     await list.load();
   };
   const rights = Object.entries(text.rights).map(([value, name]) => h("option", { value }, name));

@@ -104,7 +104,7 @@ function entries(words, objects, page, removal) {
     const inspect = rowButton(words.versions.open, label, () => objects.inspect(object));
     const share = rowButton(words.share.open, label, () => objects.share(object.key));
     const question = text.sureDelete(spelled(object.key), bucket);
-    const remove = () => removal.ask(question, words.delete, () => objects.delete(bucket, object.key));
+    const remove = () => removal.ask(question, words.delete, () => objects.delete(bucket, object));
     return {
       key: `object ${version ?? ""} ${object.key}`,
       cells: [

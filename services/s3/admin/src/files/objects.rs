@@ -170,8 +170,15 @@ async fn put(store: Arc<S3Service>, memory: Memory, mut parts: Parts) -> Result<
 }
 
 async fn delete(store: Arc<S3Service>, request: pb::ObjectDeleteRequest) -> Result<(), Status> {
-    let delete = Delete { key: request.key, version: None, condition: Condition::Always };
-    open(&store, &request.bucket).await?.change(Operation::Delete(delete)).await.map(drop).map_err(status_of)
+    let condition =
+        if request.etag.is_empty() { Condition::Always } else { Condition::Matches(vec![request.etag]) };
+    let delete = Delete { key: request.key, version: None, condition };
+    match open(&store, &request.bucket).await?.change(Operation::Delete(delete)).await {
+        Err(Error::PreconditionFailed) => {
+            Err(Status::failed_precondition("quorate: the object has been replaced, and was not deleted"))
+        }
+        result => result.map(drop).map_err(status_of),
+    }
 }
 
 #[async_trait]
