@@ -1,9 +1,8 @@
 # An image with the program alone, from the root of the repository:
 #
 #   docker build --file packaging/Dockerfile --tag quorate .
-#   docker run --publish 2379:2379 --publish 9000:9000 --volume quorate:/data quorate serve \
-#       --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379 \
-#       --listen-s3-urls http://0.0.0.0:9000
+#   docker run --publish 127.0.0.1:2379:2379 --publish 127.0.0.1:9000:9000 --volume quorate:/data quorate \
+#       init --data-dir /data/member --address localhost
 FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .

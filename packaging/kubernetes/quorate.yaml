@@ -1,6 +1,6 @@
-# Three members, each on a node and a volume of its own. Clients in the cluster use http://quorate-client:2379,
-# S3's clients http://quorate-client:9000, Kafka's quorate-client:9092, and AMQP's amqp://quorate-client. A cache that
-# is created with --port 6379 is at quorate-client:6379; add the port of each further cache to both services.
+# Three members with TLS and authentication, each on a node and a volume of its own. They only ever join a cluster, so none
+# can found a second one after the loss of its volume. See docs/operate/install.md for the Secrets and for init.yaml, which
+# come first.
 #
 #   kubectl apply -f quorate.yaml
 #
@@ -37,6 +37,26 @@ spec:
     - {name: kafka, port: 9092}
     - {name: amqp, port: 5672}
     - {name: cache, port: 6379}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: quorate
+spec:
+  podSelector:
+    matchLabels: {app: quorate}
+  ingress:
+    # These ports demand credentials.
+    - ports: [{port: 2379}, {port: 2382, endPort: 65535}]
+    - ports: [{port: 2380}]
+      from:
+        - podSelector:
+            matchLabels: {app: quorate}
+    # Metrics need none, and name what all applications own.
+    - ports: [{port: 2381}]
+      from:
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: monitoring}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -84,39 +104,58 @@ spec:
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       enableServiceLinks: false
+      initContainers:
+        # This does nothing if the volume has a configuration.
+        - name: join
+          image: quorate:latest
+          args:
+            - join
+            - quorate-0.quorate.$(NAMESPACE).svc,quorate-1.quorate.$(NAMESPACE).svc,quorate-2.quorate.$(NAMESPACE).svc
+            - --no-start
+            - --wait=10m
+            # The cluster refuses this while a group would have no majority without the old member.
+            - --replace-lost-disk
+            - --data-dir=/data/member
+            - --name=$(POD)
+            - --address=$(POD).quorate.$(NAMESPACE).svc
+            - --authority-cert=/etc/quorate/tls.crt
+            - --authority-key=/etc/quorate/tls.key
+          env:
+            - &pod {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - &namespace {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+          resources:
+            requests: {cpu: 100m, memory: 64Mi}
+            limits: {memory: 256Mi}
+          securityContext: &restricted
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: authority, mountPath: /etc/quorate, readOnly: true}
       containers:
         - name: quorate
           image: quorate:latest
+          # The member is set up, so this only serves. Unlike `serve`, it lets --set override the configuration.
           args:
-            - serve
-            - --name=$(POD)
+            - join
+            - quorate-client
             - --data-dir=/data/member
-            - --listen-client-urls=http://0.0.0.0:2379
-            - --advertise-client-urls=http://$(POD).quorate:2379
-            - --listen-peer-urls=http://0.0.0.0:2380
-            - --initial-advertise-peer-urls=http://$(POD).quorate:2380
-            - --listen-metrics-urls=http://0.0.0.0:2381
-            - --listen-s3-urls=http://0.0.0.0:9000
-            # For encrypted objects, after `kubectl create secret generic quorate-master-key --from-file=master.key`:
-            # - --s3-master-key-file=/keys/master.key
-            # For blocks on a volume of their own, enable this and the two entries named `blocks` before the first start:
-            # - --files-dir=/blocks/files
-            - --listen-kafka-urls=http://0.0.0.0:9092
-            # Kafka's clients connect to this name, so it has the namespace: they may run in another one.
-            - --advertise-kafka-urls=http://$(POD).quorate.$(NAMESPACE).svc:9092
-            - --listen-amqp-urls=http://0.0.0.0:5672
-            - --initial-cluster=quorate-0=http://quorate-0.quorate:2380,quorate-1=http://quorate-1.quorate:2380,quorate-2=http://quorate-2.quorate:2380
-            - --initial-cluster-token=quorate
+            - --address=$(POD).quorate.$(NAMESPACE).svc
+            - --set=certificate-hosts=quorate-client,quorate-client.$(NAMESPACE).svc,localhost
+            - --set=listen-metrics-urls=http://0.0.0.0:2381
             # For all caches together. Raise the memory's request and limit with it.
-            - --cache-memory=1GB
-            - --auto-compaction-retention=1h
+            - --set=cache-memory=1GB
+            # For blocks on a volume of their own, enable this and the two entries named `blocks` before the first start:
+            # - --set=files-dir=/blocks/files
           env:
-            - name: POD
-              valueFrom:
-                fieldRef: {fieldPath: metadata.name}
-            - name: NAMESPACE
-              valueFrom:
-                fieldRef: {fieldPath: metadata.namespace}
+            - *pod
+            - *namespace
+            # For `kubectl exec`: the image has no shell that could load admin.env.
+            - {name: ETCDCTL_ENDPOINTS, value: "https://$(POD).quorate.$(NAMESPACE).svc:2379"}
+            - {name: ETCDCTL_CACERT, value: /data/member/tls/ca.pem}
+            - {name: ETCDCTL_CERT, value: /data/member/tls/admin.pem}
+            - {name: ETCDCTL_KEY, value: /data/member/tls/admin-key.pem}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -141,17 +180,13 @@ spec:
           resources:
             requests: {cpu: 500m, memory: 1536Mi}
             limits: {memory: 4Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: *restricted
           volumeMounts:
             - {name: data, mountPath: /data}
-            - {name: keys, mountPath: /keys, readOnly: true}
             # - {name: blocks, mountPath: /blocks}
       volumes:
-        - name: keys
-          secret: {secretName: quorate-master-key, optional: true}
+        - name: authority
+          secret: {secretName: quorate-authority}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -202,10 +237,10 @@ spec:
           initContainers:
             - name: backup
               image: quorate:latest
-              args: [backup, /backups/quorate, "--endpoints=http://quorate-client:2379"]
-              # With authentication on, create this secret with the key ETCDCTL_USER and the value root:PASSWORD.
+              args: [backup, /backups/quorate, "--endpoints=https://quorate-client:2379", --cacert=/etc/quorate/ca.pem]
+              # It has the key ETCDCTL_USER, with the value root:PASSWORD.
               envFrom:
-                - secretRef: {name: quorate-backup, optional: true}
+                - secretRef: {name: quorate-backup}
               resources: &resources
                 requests: {cpu: 100m, memory: 128Mi}
                 limits: {memory: 512Mi}
@@ -213,21 +248,25 @@ spec:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
                 capabilities: {drop: [ALL]}
-              volumeMounts: &mounts
-                - {name: backups, mountPath: /backups}
+              volumeMounts:
+                - &backups {name: backups, mountPath: /backups}
+                - {name: authority, mountPath: /etc/quorate, readOnly: true}
             - name: verify
               image: quorate:latest
               args: [backup, verify, /backups/quorate, --run=latest]
               resources: *resources
               securityContext: *restricted
-              volumeMounts: *mounts
+              volumeMounts: [*backups]
           containers:
             - name: prune
               image: quorate:latest
               args: [backup, prune, /backups/quorate, --keep-days=14]
               resources: *resources
               securityContext: *restricted
-              volumeMounts: *mounts
+              volumeMounts: [*backups]
           volumes:
             - name: backups
               persistentVolumeClaim: {claimName: quorate-backups}
+            # Only the certificate: the key would make this pod a member.
+            - name: authority
+              secret: {secretName: quorate-authority, items: [{key: tls.crt, path: ca.pem}]}

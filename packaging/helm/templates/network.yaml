@@ -37,8 +37,12 @@ spec:
   podSelector:
     matchLabels: {{ include "quorate.labels" . }}
   ingress:
-    # Only the port of the metrics is restricted.
-    - ports: [{port: 2379}, {port: 2380}, {port: 2382, endPort: 65535}]
+    # These ports demand credentials.
+    - ports: [{port: 2379}, {port: 2382, endPort: 65535}]
+    - ports: [{port: 2380}]
+      from:
+        - podSelector:
+            matchLabels: {{ include "quorate.labels" . }}
     - ports: [{port: 2381}]
       from:
         - namespaceSelector:

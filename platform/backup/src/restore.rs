@@ -94,6 +94,7 @@ impl Restore {
         if !is_whole {
             applications::check(session, &manifest, &entries)?;
         }
+        restore_revocations(session, &manifest)?;
         for (&(group, entry), number) in entries.iter().zip(1..) {
             session.begin(format!("restoring {group} ({number} of {})", entries.len()), Some(entry.bytes));
             let name = self.new_name.as_deref().unwrap_or(group.name);
@@ -175,6 +176,18 @@ fn with_remedy(error: ClientError, group: Group<'_>) -> ClientError {
 pub fn explain(error: ClientError, key: &str) -> ClientError {
     let remedy = format!("it has bytes of {key:?}; name another run, or go on with --skip-damaged");
     ClientError::Explained(Box::new(error), remedy)
+}
+
+/// Revokes the certificates that were revoked in the saved cluster, whose authority this one may have. It
+/// precedes the data, and also a part of it, because their users would otherwise get in again.
+fn restore_revocations(session: &Session, manifest: &pb::BackupManifest) -> Result<()> {
+    let restored = manifest.revoked_certificates.clone();
+    if restored.is_empty() {
+        return Ok(());
+    }
+    let late = session.call(&pb::CertificateRevokeRequest { restored, ..Default::default() })?.unconfirmed;
+    let refusal = || format!("{} must run, to learn which certificates are revoked", late.join(", "));
+    late.is_empty().then_some(()).ok_or_else(|| ClientError::Input(refusal()))
 }
 
 /// Fails unless the cluster has authentication on.

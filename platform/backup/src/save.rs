@@ -105,6 +105,10 @@ fn plan(session: &Session, only: &[String]) -> Result<pb::BackupManifest> {
         only: only.into(),
         ..Default::default()
     };
+    manifest.revoked_certificates = match session.call(&pb::CertificateListRequest {}) {
+        Err(error) if error.is_unimplemented() => Vec::new(),
+        listed => listed?.revoked,
+    };
     session.kinds.iter().for_each(|kind| kind.save_settings(&mut manifest));
     select::narrow(session, &mut manifest, only, "the cluster", "check --only")?;
     Ok(manifest)

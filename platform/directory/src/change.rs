@@ -123,6 +123,8 @@ pub enum DirectoryChange {
     Sharding(crate::ShardingChange),
     /// Requires level 7.
     Trash(TrashChange),
+    /// Requires level 8.
+    Trust(crate::trust::TrustChange),
     /// Requires level 7.
     Erasure(crate::ErasureChange),
     /// Records that the cluster has been given the defaults of `quorate init`. Requires level 7.

@@ -40,6 +40,9 @@ impl fmt::Debug for Directory {
         if !self.trash.is_empty() {
             out.field("trash", &self.trash);
         }
+        if self.trust != Default::default() {
+            out.field("trust", &self.trust);
+        }
         if self.erasure != Default::default() {
             out.field("erasure", &self.erasure);
         }

@@ -49,6 +49,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     25 => BackedUp { begun_ms },
     26 => SetGroup { id, replicas, quota_bytes },
     50 => Balancing(change),
+    70 => Trust(change),
     90 => Sharding(change),
     100 => Erasure(change),
 });

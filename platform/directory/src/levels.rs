@@ -154,5 +154,8 @@ pub const FIELD_EXPIRY: u32 = 7;
 /// The links of caches carry acknowledgements and reports of congestion.
 pub const CACHE_FLOW_CONTROL: u32 = 7;
 
+/// The directory lists join tokens and revoked certificates, and the authority can be replaced.
+pub const TRUST: u32 = 8;
+
 /// Virtual hosts exist, and members relay AMQP connections to each other.
 pub const VIRTUAL_HOSTS: u32 = 7;

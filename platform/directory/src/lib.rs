@@ -41,6 +41,7 @@ mod recovery;
 mod shard_map;
 mod sharding;
 mod trash;
+pub mod trust;
 mod volumes;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -94,6 +95,7 @@ pub struct Directory {
     balancing: Balancing,
     administration: Administration,
     trash: BTreeMap<u32, Trashed>,
+    trust: trust::Trust,
     erasure: Erasure,
     /// The ids of each coded volume's source and of that volume.
     coded: BTreeSet<(u32, u32)>,
@@ -116,6 +118,7 @@ impl Default for Directory {
             balancing: Balancing::default(),
             administration: Administration::default(),
             trash: BTreeMap::new(),
+            trust: trust::Trust::default(),
             erasure: Erasure::default(),
             coded: BTreeSet::new(),
         }
@@ -293,14 +296,20 @@ impl Directory {
             DirectoryChange::Balancing(change) => self.change_balancing(change, voters)?,
             DirectoryChange::Sources { during, voters } => self.set_sources(*during, voters),
             DirectoryChange::Trash(change) => self.change_trash(change)?,
+            DirectoryChange::Trust(change) => self.trust.change(change),
             DirectoryChange::Erasure(change) => self.change_erasure(change, voters)?,
             DirectoryChange::Initialized => self.administration.is_initialized = true,
             DirectoryChange::BackedUp { begun_ms } => self.administration.last_backup_ms = *begun_ms,
         }
+        self.reconcile();
+        Ok(())
+    }
+
+    /// Brings what depends on the entries in line with them.
+    fn reconcile(&mut self) {
         self.forget_removed_pins();
         self.forget_removed_trash();
         self.assign_positions();
-        Ok(())
     }
 
     fn set_group(&mut self, id: u32, replicas: u32, quota_bytes: u64) -> Result<(), Error> {

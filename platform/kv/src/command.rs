@@ -274,6 +274,7 @@ impl Command {
             Command::Member(MemberChange::Voters { .. } | MemberChange::Policy(_)) => {
                 crate::levels::OBSERVERS
             }
+            Command::Keyspace(DirectoryChange::Trust(_)) => crate::levels::TRUST,
             Command::Keyspace(DirectoryChange::CreateAll { kind, .. }) => kind.level().max(5),
             Command::Keyspace(DirectoryChange::CreateGroup { kind, .. }) => kind.level().max(6),
             Command::Keyspace(DirectoryChange::SettleMoves(_) | DirectoryChange::Remove { .. }) => 5,

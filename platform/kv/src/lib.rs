@@ -72,6 +72,7 @@ pub use members::{Member, Members, VoterPolicy, Voting};
 pub use memory::MemoryStorage;
 pub use meter::{Meter, unmetered};
 pub use outcome::{Applied, OpOutcome, OpResult, Outcome, RangeOutcome, TxnOutcome};
+pub use quorate_directory::trust;
 pub use quorate_directory::{
     Administration, Balancing, BalancingChange, CacheSettings, Caches, DEFAULT_KEYSPACE, Deletion, Directory,
     DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement, Rebuild,

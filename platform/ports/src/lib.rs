@@ -9,6 +9,7 @@ mod connection;
 pub mod drain;
 mod frontend;
 mod port;
+pub mod secured;
 pub mod socket;
 mod tls;
 

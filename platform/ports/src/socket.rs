@@ -8,7 +8,8 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::server::TlsStream;
+
+use crate::secured::Secured;
 
 /// The idle time before a TCP keep-alive probe, and the interval between probes. Load balancers and NAT drop
 /// connections that are silent for some minutes.
@@ -18,7 +19,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 pub enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
-    Tls(Box<TlsStream<Socket>>),
+    Tls(Box<Secured>),
     /// A temporary placeholder while [`adopt`](Socket::adopt) has moved the stream out.
     Gone,
 }
@@ -104,7 +105,7 @@ impl Socket {
             Socket::Tcp(stream) => Socket::Tcp(TcpStream::from_std(stream.into_std()?)?),
             Socket::Unix(stream) => Socket::Unix(UnixStream::from_std(stream.into_std()?)?),
             Socket::Tls(mut stream) => {
-                let socket = &mut *stream.get_mut().0;
+                let socket = stream.socket_mut();
                 *socket = std::mem::replace(socket, Socket::Gone).adopt()?;
                 Socket::Tls(stream)
             }

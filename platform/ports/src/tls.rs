@@ -26,6 +26,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::connection::ConnectionInfo;
+use crate::secured::Secured;
 use crate::socket::Socket;
 
 /// How long a client may take for its handshake.
@@ -131,7 +132,7 @@ impl Acceptor {
             let certificate_name = certificate.filter(|_| names_users).and_then(common_name);
             let issuing_member = certificate.and_then(quorate_tls::authority::issuing_member);
             let info = ConnectionInfo { certificate_name, has_tls: true, issuing_member, ..plain };
-            Ok((Socket::Tls(Box::new(stream)), Arc::new(info)))
+            Ok((Socket::Tls(Box::new(Secured::new(stream, server))), Arc::new(info)))
         });
         let accepted = accepted.await;
         if let Err(error) = &accepted {

@@ -193,6 +193,7 @@ const SHARDING: u8 = 90;
 const VOTING: u8 = 40;
 const BALANCING: u8 = 50;
 const ERASURE: u8 = 100;
+const TRUST: u8 = 110;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -248,11 +249,20 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         out.u8(SHARDING);
         directory.sharding().encode(&mut out);
     }
-    if let Some(directory) = meta.directory.as_ref().filter(|it| *it.erasure() != Default::default()) {
-        out.u8(ERASURE);
-        directory.erasure().encode(&mut out);
-    }
+    meta.directory.iter().for_each(|directory| put_last_parts(&mut out, directory));
     out.into_bytes()
+}
+
+/// Writes the parts of the directory with the highest tags.
+fn put_last_parts(out: &mut Writer, directory: &Directory) {
+    if *directory.erasure() != Default::default() {
+        out.u8(ERASURE);
+        directory.erasure().encode(out);
+    }
+    if *directory.trust() != Default::default() {
+        out.u8(TRUST);
+        directory.trust().encode(out);
+    }
 }
 
 /// Writes the parts of the directory that were added from level 5 on.
@@ -331,6 +341,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             CACHES => directory_of(&mut meta).set_caches(Decode::decode(&mut input)?),
             SHARDING => directory_of(&mut meta).set_sharding(Decode::decode(&mut input)?),
             ERASURE => directory_of(&mut meta).set_erasure(Decode::decode(&mut input)?),
+            TRUST => directory_of(&mut meta).set_trust(Decode::decode(&mut input)?),
             PINS => directory_of(&mut meta).set_pins(Decode::decode(&mut input)?),
             BALANCING => directory_of(&mut meta).set_balancing(Decode::decode(&mut input)?),
             RECALLS => {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `ca.pem`, `ca-key.pem` | the authority's certificate with its chain, and its key |
 //! | `issuer.pem` | that certificate alone. Members trust only it, and not the rest of its chain |
+//! | `rotation.pem` | while the authority is being replaced, both: see [`Authorities`] |
 //! | `member.pem`, `member-key.pem` | the member's certificate, for clients and peers |
 //! | `admin.pem`, `admin-key.pem` | a certificate of the user `root` |
 //!
@@ -12,6 +13,7 @@
 //! member is removed.
 
 mod import;
+mod rotation;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -22,7 +24,8 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 
 use crate::issue::{Subject, new_key, write};
-use crate::{KeyPair, Policy, TlsError, certificate, files};
+use crate::{KeyPair, Policy, TlsError, certificate, files, legacy};
+pub use rotation::Authorities;
 
 /// The common name in the certificates of members.
 pub const MEMBER_NAME: &str = "quorate member";
@@ -63,6 +66,7 @@ impl Folder {
 pub struct ClusterAuthority {
     /// The certificate with its chain, in PEM.
     chain: String,
+    certificate: CertificateDer<'static>,
     issuer: Issuer<'static, rcgen::KeyPair>,
 }
 
@@ -78,7 +82,12 @@ impl ClusterAuthority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.extended_key_usages = Vec::new();
         let key = new_key()?;
-        Ok(ClusterAuthority { chain: params.self_signed(&key)?.pem(), issuer: Issuer::new(params, key) })
+        let signed = params.self_signed(&key)?;
+        Ok(ClusterAuthority {
+            chain: signed.pem(),
+            certificate: signed.der().clone(),
+            issuer: Issuer::new(params, key),
+        })
     }
 
     /// Reads an authority, and checks that what it signs can be verified.
@@ -86,13 +95,26 @@ impl ClusterAuthority {
     /// # Errors
     /// Fails if a file cannot be read, or if the two are not an authority and its key.
     pub fn load(pair: &KeyPair) -> Result<Self, TlsError> {
-        let unusable = |why: &str| files::content(&pair.cert_file, why);
+        files::identity(pair, &*Policy::default().provider()?)?;
+        let text = String::from_utf8_lossy(&files::read(&pair.cert_file)?).into_owned();
+        ClusterAuthority::with_key(&text, import::key(&pair.key_file)?, &pair.cert_file)
+    }
+
+    /// Like [`load`](Self::load), for a text with the key and the certificates. Errors name `origin`.
+    ///
+    /// # Errors
+    /// Fails if the text does not have an authority and its key.
+    pub fn from_pem(text: &str, origin: &Path) -> Result<Self, TlsError> {
+        ClusterAuthority::with_key(text, import::parse_key(text.as_bytes(), origin)?, origin)
+    }
+
+    fn with_key(text: &str, key: rcgen::KeyPair, origin: &Path) -> Result<Self, TlsError> {
+        let unusable = |why: &str| files::content(origin, why);
         let provider = Policy::default().provider()?;
-        files::identity(pair, &provider)?;
-        let own = files::certificates(&pair.cert_file)?.swap_remove(0);
-        let issuer = Issuer::new(import::params(&own).map_err(unusable)?, import::key(&pair.key_file)?);
+        let certificate = parse_certificate(text, origin)?;
+        let issuer = Issuer::new(import::params(&certificate).map_err(unusable)?, key);
         let sample = Subject::new(MEMBER_NAME, &[]).params()?.signed_by(&new_key()?, &issuer)?;
-        let roots = files::roots(&pair.cert_file, &[own])?.into();
+        let roots = files::roots(origin, std::slice::from_ref(&certificate))?.into();
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
         let verified = verifier.map_err(|error| unusable(&error.to_string()))?.verify_client_cert(
             sample.der(),
@@ -101,10 +123,27 @@ impl ClusterAuthority {
         );
         verified.map_err(|error| unusable(&format!("what it signs cannot be verified: {error}")))?;
         // The file may have the key as well, and the chain is public.
-        let text = String::from_utf8_lossy(&files::read(&pair.cert_file)?).into_owned();
         let block = |(at, _)| Some(format!("{}{PEM_END}\n", text[at..].split_once(PEM_END)?.0));
         let chain = text.match_indices("-----BEGIN CERTIFICATE-----").filter_map(block).collect();
-        Ok(ClusterAuthority { chain, issuer })
+        Ok(ClusterAuthority { chain, certificate, issuer })
+    }
+
+    /// Returns the key and the certificates, as [`from_pem`](Self::from_pem) reads them.
+    pub fn to_pem(&self) -> String {
+        self.key() + &self.chain
+    }
+
+    /// Returns the SHA-256 of the public key.
+    pub fn fingerprint(&self) -> Vec<u8> {
+        certificate::key_fingerprint(&self.certificate).unwrap_or_default()
+    }
+
+    /// Returns true if this authority has signed the certificate.
+    pub fn has_signed(&self, certificate: &CertificateDer<'_>) -> bool {
+        Policy::default().provider().is_ok_and(|provider| {
+            let algorithms = &provider.signature_verification_algorithms;
+            legacy::is_signed(certificate, &self.certificate, algorithms) == Ok(true)
+        })
     }
 
     /// Returns the certificate with its chain, in PEM.
@@ -115,25 +154,6 @@ impl ClusterAuthority {
     /// Returns the private key, in PEM.
     pub fn key(&self) -> String {
         self.issuer.key().serialize_pem()
-    }
-
-    /// Writes the authority's key, and then its certificate.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be written.
-    pub fn save(&self, folder: &Folder) -> Result<(), TlsError> {
-        write(&folder.authority().key_file, &self.key(), 0o600)?;
-        write(&folder.authority().cert_file, &self.chain, 0o644)
-    }
-
-    /// Writes `issuer.pem`, unless it is up to date.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
-    pub fn save_issuer(&self, folder: &Folder) -> Result<(), TlsError> {
-        let own = format!("{}\n", self.chain.split_inclusive(PEM_END).next().unwrap_or_default());
-        let is_saved = files::read(&folder.issuer()).is_ok_and(|saved| saved == own.as_bytes());
-        if is_saved { Ok(()) } else { write(&folder.issuer(), &own, 0o644) }
     }
 
     /// Writes a certificate in the name of `member`. A key is made if there is none.
@@ -173,4 +193,20 @@ pub fn issuing_member(certificate: &CertificateDer<'_>) -> Option<u64> {
 /// Fails if the file cannot be read, or has none.
 pub fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, TlsError> {
     Ok(files::certificates(path)?.swap_remove(0))
+}
+
+/// Returns the first certificate in a text. Errors name `origin`.
+///
+/// # Errors
+/// Fails if the text has none.
+pub fn parse_certificate(text: &str, origin: &Path) -> Result<CertificateDer<'static>, TlsError> {
+    Ok(files::parse_certificates(text.as_bytes(), origin)?.swap_remove(0))
+}
+
+/// Gives a pair of files a new key. Its certificate is useless until it is issued again.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn replace_key(pair: &KeyPair) -> Result<(), TlsError> {
+    write(&pair.key_file, &new_key()?.serialize_pem(), 0o600)
 }

@@ -62,6 +62,16 @@ pub fn public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyIn
     Some(fields(certificate).ok()?.key.into())
 }
 
+/// Returns the SHA-256 of the public key, which a renewed certificate keeps.
+pub fn key_fingerprint(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    Some(ring::digest::digest(&ring::digest::SHA256, &public_key(certificate)?).as_ref().to_vec())
+}
+
+/// Returns true if the certificate may sign those of clients.
+pub fn is_authority(certificate: &CertificateDer<'_>) -> bool {
+    fields(certificate).and_then(|fields| legacy::may_sign(&fields, 0, false)) == Ok(true)
+}
+
 /// Returns the elements of a sequence, each as DER.
 pub(crate) fn elements(reader: BERReader<'_, '_>) -> ASN1Result<Vec<Vec<u8>>> {
     reader.collect_sequence_of(|element| element.read_der())

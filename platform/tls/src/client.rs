@@ -4,15 +4,28 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::renewal::Renewed;
-use crate::verify::{Rules, Servers};
+use crate::verify::{Recheck, Rules, Servers};
+use crate::watchlist::{Presented, Source};
 use crate::{ClientSettings, TlsError, files};
 
 #[derive(Debug)]
 pub struct Client {
-    config: Renewed<ClientConfig>,
+    loaded: Arc<Renewed<Loaded>>,
+}
+
+struct Loaded {
+    config: Arc<ClientConfig>,
+    servers: Arc<Servers>,
+}
+
+impl Source for Renewed<Loaded> {
+    fn verifier(&self) -> Option<Arc<dyn Recheck>> {
+        Some(Arc::clone(&self.get().servers) as _)
+    }
 }
 
 impl Client {
@@ -27,16 +40,25 @@ impl Client {
         }
         files.extend(settings.trusted_ca_file.clone());
         files.extend(settings.crl_file.clone());
-        Ok(Client { config: Renewed::new(files, move || load(&settings))? })
+        Ok(Client { loaded: Arc::new(Renewed::new(files, move || load(&settings))?) })
     }
 
     /// Returns the configuration for the next handshake, reloaded if the files have changed.
     pub fn config(&self) -> Arc<ClientConfig> {
-        self.config.get()
+        Arc::clone(&self.loaded.get().config)
+    }
+
+    /// Describes the certificates that the server `name` has just presented, for a watchlist.
+    pub fn presented(
+        &self,
+        chain: &[CertificateDer<'static>],
+        name: ServerName<'static>,
+    ) -> Option<Presented> {
+        Presented::new(Arc::clone(&self.loaded) as _, chain, Some(name))
     }
 }
 
-fn load(settings: &ClientSettings) -> Result<ClientConfig, TlsError> {
+fn load(settings: &ClientSettings) -> Result<Loaded, TlsError> {
     let provider = settings.policy.provider()?;
     let (trusted, roots) = match &settings.trusted_ca_file {
         _ if settings.skips_verification => (Vec::new(), None),
@@ -48,21 +70,21 @@ fn load(settings: &ClientSettings) -> Result<ClientConfig, TlsError> {
         None => (Vec::new(), Some(system_roots()?)),
     };
     let revoked = files::revoked(settings.crl_file.as_deref())?;
-    let rules = Rules { trusted, revoked, allowed: settings.allowed.clone() };
-    let servers = Servers::new(roots, rules, &provider).map_err(TlsError::Settings)?;
+    let rules = Rules::new(trusted, revoked, settings.allowed.clone());
+    let servers = Arc::new(Servers::new(roots, rules, &provider).map_err(TlsError::Settings)?);
     let identity = settings.certificate.as_ref().map(|pair| files::identity(pair, &provider)).transpose()?;
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&settings.policy.versions())
         .map_err(|error| TlsError::Settings(error.to_string()))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(servers));
+        .with_custom_certificate_verifier(Arc::clone(&servers) as _);
     let mut config = match identity {
         None => builder.with_no_client_auth(),
         Some(identity) => builder.with_client_cert_resolver(identity),
     };
     config.alpn_protocols = settings.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     config.resumption = Resumption::disabled();
-    Ok(config)
+    Ok(Loaded { config: Arc::new(config), servers })
 }
 
 fn system_roots() -> Result<RootCertStore, TlsError> {

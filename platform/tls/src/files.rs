@@ -24,8 +24,12 @@ pub(crate) fn content(path: &Path, why: impl ToString) -> TlsError {
 
 /// Reads the certificates of a PEM file, which must have at least one.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let pem = read(path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    parse_certificates(&read(path)?, path)
+}
+
+/// Like [`certificates`], for the content of the file `path`.
+pub(crate) fn parse_certificates(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let found = found.map_err(|error| content(path, format!("not a PEM file: {error}")))?;
     if found.is_empty() {
         return Err(content(path, "there is no certificate in it (BEGIN CERTIFICATE)"));

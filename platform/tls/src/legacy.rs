@@ -70,7 +70,7 @@ pub(crate) fn verify_client(
 }
 
 /// Returns true if `issuer` has signed the certificate.
-fn is_signed(
+pub(crate) fn is_signed(
     certificate: &CertificateDer<'_>,
     issuer: &CertificateDer<'_>,
     algorithms: &WebPkiSupportedAlgorithms,

@@ -5,6 +5,7 @@
 //! | [`settings`] | the settings of a server or a client: files, allowed names, versions, cipher suites |
 //! | [`server`], [`client`] | `rustls` configurations made from the settings |
 //! | [`renewal`] | files are read again when they change |
+//! | [`watchlist`] | open connections end when their certificate is withdrawn |
 //! | [`verify`] | the requirements on the other side's certificate |
 //! | [`legacy`] | X.509 certificates of version 1, which `webpki` does not read |
 //! | [`certificate`] | the fields of certificates and revocation lists |
@@ -23,6 +24,7 @@
 pub mod authority;
 pub mod certificate;
 pub mod client;
+mod deadline;
 mod files;
 pub mod issue;
 mod legacy;
@@ -30,8 +32,10 @@ pub mod renewal;
 pub mod server;
 pub mod settings;
 mod verify;
+pub mod watchlist;
 
 pub use client::Client;
+pub use deadline::Deadline;
 pub use rustls;
 pub use server::Server;
 pub use settings::{Allowed, ClientSettings, KeyPair, Policy, ServerSettings, Version};

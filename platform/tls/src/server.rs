@@ -9,21 +9,31 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::CertificateDer;
 use rustls::server::{Acceptor, ClientHello, NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{NamedGroup, ServerConfig, ServerConnection};
 
 use crate::renewal::Renewed;
-use crate::verify::{Clients, Rules};
+use crate::verify::{Clients, Recheck, Rules};
+use crate::watchlist::{Presented, Source};
 use crate::{KeyPair, ServerSettings, TlsError, files};
 
 #[derive(Debug)]
 pub struct Server {
-    configs: Renewed<Configs>,
+    configs: Arc<Renewed<Configs>>,
 }
 
 struct Configs {
     any_group: Arc<ServerConfig>,
     by_group: Vec<(NamedGroup, Arc<ServerConfig>)>,
+    /// `None` if clients are not asked for certificates.
+    clients: Option<Arc<Clients>>,
+}
+
+impl Source for Renewed<Configs> {
+    fn verifier(&self) -> Option<Arc<dyn Recheck>> {
+        Some(Arc::clone(self.get().clients.as_ref()?) as _)
+    }
 }
 
 impl Server {
@@ -48,7 +58,12 @@ impl Server {
         let mut files: Vec<PathBuf> = vec![cert_file, key_file];
         files.extend(settings.trusted_ca_file.clone());
         files.extend(settings.crl_file.clone());
-        Ok(Server { configs: Renewed::new(files, move || load(&settings, needs_certificates))? })
+        Ok(Server { configs: Arc::new(Renewed::new(files, move || load(&settings, needs_certificates))?) })
+    }
+
+    /// Describes the certificates that a client has just presented, for a watchlist.
+    pub fn presented(&self, chain: &[CertificateDer<'static>]) -> Option<Presented> {
+        Presented::new(Arc::clone(&self.configs) as _, chain, None)
     }
 
     /// Returns a configuration that suits any client, reloaded if the files have changed.
@@ -95,24 +110,25 @@ fn load(settings: &ServerSettings, needs_certificates: bool) -> Result<Configs, 
     let provider = settings.policy.provider()?;
     let revoked = files::revoked(settings.crl_file.as_deref())?;
     let clients = match &settings.trusted_ca_file {
-        None => WebPkiClientVerifier::no_client_auth(),
+        None => None,
         Some(path) => {
             let trusted = files::certificates(path)?;
             let roots = files::roots(path, &trusted)?;
-            let rules = Rules { trusted, revoked, allowed: settings.allowed.clone() };
+            let rules = Rules::new(trusted, revoked, settings.allowed.clone());
             let mut clients =
                 Clients::new(roots, rules, &provider).map_err(|why| files::content(path, why))?;
             clients.is_mandatory = needs_certificates;
-            Arc::new(clients)
+            Some(Arc::new(clients))
         }
     };
+    let verifier = clients.clone().map_or_else(WebPkiClientVerifier::no_client_auth, |clients| clients as _);
     let identity = files::identity(&settings.certificate, &provider)?;
     let build = |kx_groups| -> Result<_, TlsError> {
         let provider = CryptoProvider { kx_groups, ..CryptoProvider::clone(&provider) };
         let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&settings.policy.versions())
             .map_err(|error| TlsError::Settings(error.to_string()))?
-            .with_client_cert_verifier(Arc::clone(&clients))
+            .with_client_cert_verifier(Arc::clone(&verifier))
             .with_cert_resolver(Arc::clone(&identity) as _);
         config.alpn_protocols = settings.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -123,5 +139,5 @@ fn load(settings: &ServerSettings, needs_certificates: bool) -> Result<Configs, 
     for &group in &provider.kx_groups {
         by_group.push((group.name(), build(vec![group])?));
     }
-    Ok(Configs { any_group: build(provider.kx_groups.clone())?, by_group })
+    Ok(Configs { any_group: build(provider.kx_groups.clone())?, by_group, clients })
 }

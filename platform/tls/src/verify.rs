@@ -7,6 +7,7 @@
 //! an authority's certificate as its own.
 
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
@@ -30,16 +31,55 @@ use crate::settings::Allowed;
 #[derive(Debug)]
 pub(crate) struct Rules {
     /// The certificates in the trusted CA file.
-    pub trusted: Vec<CertificateDer<'static>>,
-    pub revoked: BTreeSet<Vec<u8>>,
-    pub allowed: Allowed,
+    trusted: Vec<CertificateDer<'static>>,
+    revoked: BTreeSet<Vec<u8>>,
+    allowed: Allowed,
+    /// A hash of `trusted` and `revoked`. Open connections are verified again only when it changes.
+    version: u64,
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("its common name or host names are not among the allowed ones")]
 struct NotAllowed;
 
+/// A verifier that can judge the certificates of a connection that is open already.
+pub(crate) trait Recheck: Send + Sync {
+    fn version(&self) -> u64;
+
+    /// `name` is the host that was dialled, for a server's certificate.
+    fn recheck(&self, chain: &[CertificateDer<'_>], name: Option<&ServerName<'_>>, at: UnixTime) -> bool;
+}
+
+impl Recheck for Clients {
+    fn version(&self) -> u64 {
+        self.rules.version
+    }
+
+    fn recheck(&self, chain: &[CertificateDer<'_>], _: Option<&ServerName<'_>>, at: UnixTime) -> bool {
+        chain.split_first().is_some_and(|(leaf, rest)| self.verify_client_cert(leaf, rest, at).is_ok())
+    }
+}
+
+impl Recheck for Servers {
+    fn version(&self) -> u64 {
+        self.rules.version
+    }
+
+    fn recheck(&self, chain: &[CertificateDer<'_>], name: Option<&ServerName<'_>>, at: UnixTime) -> bool {
+        let presented = chain.split_first().zip(name);
+        presented
+            .is_some_and(|((leaf, rest), name)| self.verify_server_cert(leaf, rest, name, &[], at).is_ok())
+    }
+}
+
 impl Rules {
+    pub fn new(trusted: Vec<CertificateDer<'static>>, revoked: BTreeSet<Vec<u8>>, allowed: Allowed) -> Rules {
+        let mut hasher = DefaultHasher::new();
+        trusted.iter().for_each(|certificate| certificate[..].hash(&mut hasher));
+        revoked.hash(&mut hasher);
+        Rules { trusted, revoked, allowed, version: hasher.finish() }
+    }
+
     fn is_itself_trusted(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
         self.trusted.iter().any(|trusted| trusted == certificate) && is_current(certificate, now)
     }

@@ -20,8 +20,10 @@ use crate::restore::RestoreFn;
 
 mod access;
 mod app;
+mod authority;
 mod backup;
 mod balance;
+mod certificate;
 mod cluster;
 mod del;
 mod elect;
@@ -79,6 +81,8 @@ pub enum Command {
     Trash(trash::Trash),
     Events(events::Events),
     Token(token::Token),
+    Certificate(certificate::Certificate),
+    Authority(authority::Authority),
     Voters(voters::Voters),
     Node(node::Nodes),
     Balance(balance::Balance),
@@ -150,6 +154,8 @@ impl Command {
             Command::Trash(trash) => trash.run(context).await,
             Command::Events(events) => events.run(context).await,
             Command::Token(token) => token.run(context).await,
+            Command::Certificate(certificate) => certificate.run(context).await,
+            Command::Authority(authority) => authority.run(context).await,
             Command::Voters(voters) => voters.run(context).await,
             Command::Node(node) => node.run(context).await,
             Command::Replicas(replicas) => replicas.run(context).await,

@@ -1,19 +1,23 @@
 //! Renews a member's certificates, and reports when those in use expire.
 //!
 //! A member signs its certificates itself, so renewing needs no other member, and one that was off beyond
-//! their expiry just starts. A certificate is renewed when a third of its lifetime has passed.
+//! their expiry just starts. A certificate is renewed when a third of its lifetime has passed, when
+//! another authority signs, and with a new key when the old one is revoked.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use prometheus_client::metrics::MetricType;
 use quorate_config::{AuthoritySettings, Config, Url};
 use quorate_kv::ROOT;
+use quorate_kv::trust::{Fingerprint, Trust};
+use quorate_node::Cluster;
 use quorate_node::identity::unix_seconds;
 use quorate_node::metrics::family::{Family, Value};
 use quorate_node::workers::report_failure;
-use quorate_tls::authority::{ClusterAuthority, MEMBER_NAME, issuing_member, read_certificate};
-use quorate_tls::certificate::validity;
+use quorate_tls::authority::{Authorities, MEMBER_NAME, issuing_member, read_certificate, replace_key};
+use quorate_tls::certificate::{key_fingerprint, validity};
 use quorate_tls::issue::Subject;
 use quorate_tls::{KeyPair, TlsError};
 
@@ -24,7 +28,9 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const WARNING_TIME: Duration = Duration::from_secs(14 * 24 * 3600);
 
 pub struct Issuer {
-    pub authority: ClusterAuthority,
+    authorities: RwLock<Authorities>,
+    /// Held while files are written.
+    writing: Mutex<()>,
     pub settings: AuthoritySettings,
     hosts: Vec<String>,
 }
@@ -45,13 +51,13 @@ impl Issuer {
         hosts.sort_unstable();
         hosts.dedup();
         let issuer = Issuer {
-            authority: ClusterAuthority::load(&folder.authority())?,
+            authorities: RwLock::new(Authorities::open(folder)?),
+            writing: Mutex::default(),
             settings: settings.clone(),
             hosts,
         };
-        issuer.authority.save_issuer(folder)?;
         let subject = issuer.member_subject().lasting(settings.lifetime.min(PROVISIONAL_LIFETIME));
-        match issuer.authority.issue(&subject, 0, &folder.member()) {
+        match issuer.authorities().signer().issue(&subject, 0, &folder.member()) {
             Err(error @ TlsError::Write { .. }) if folder.member().cert_file.exists() => {
                 tracing::warn!("the member starts with its old certificate: {error}")
             }
@@ -64,17 +70,44 @@ impl Issuer {
         Subject::new(MEMBER_NAME, &Vec::from_iter(self.hosts.iter().map(String::as_str)))
     }
 
+    pub fn authorities(&self) -> Authorities {
+        self.authorities.read().clone()
+    }
+
+    /// Makes `authorities` the member's. Its certificates follow at the next renewal.
+    pub fn adopt(&self, authorities: Authorities) -> Result<(), TlsError> {
+        let _writing = self.writing.lock();
+        authorities.save(&self.settings.folder)?;
+        *self.authorities.write() = authorities;
+        Ok(())
+    }
+
+    /// Returns the keys of the member's certificates.
+    pub fn keys(&self) -> Vec<Fingerprint> {
+        let folder = &self.settings.folder;
+        [folder.member(), folder.admin()].iter().filter_map(key_of).collect()
+    }
+
     /// Writes the certificates that are due.
-    pub fn renew(&self, member: u64) {
+    pub fn try_renew(&self, member: u64, trust: &Trust) -> Result<(), TlsError> {
+        let _writing = self.writing.lock();
         let AuthoritySettings { folder, lifetime, .. } = &self.settings;
-        for (subject, pair) in
-            [(self.member_subject(), folder.member()), (Subject::new(ROOT, &[]), folder.admin())]
-        {
-            if !self.is_fresh(&pair, member)
-                && let Err(error) = self.authority.issue(&subject.lasting(*lifetime), member, &pair)
-            {
-                report_failure(format_args!("a certificate cannot be renewed: {error}"));
+        let renew = |subject: Subject, pair: KeyPair, is_revoked: bool| {
+            if is_revoked {
+                replace_key(&pair)?;
+            } else if self.is_fresh(&pair, member) {
+                return Ok(());
             }
+            self.authorities().signer().issue(&subject.lasting(*lifetime), member, &pair)
+        };
+        let is_revoked = key_of(&folder.admin()).is_some_and(|key| trust.revoked.contains_key(&key));
+        let own = renew(self.member_subject(), folder.member(), false);
+        own.and(renew(Subject::new(ROOT, &[]), folder.admin(), is_revoked))
+    }
+
+    pub fn renew(&self, cluster: &Cluster) {
+        if let Err(error) = self.try_renew(cluster.member(), cluster.directory().trust()) {
+            report_failure(format_args!("a certificate cannot be renewed: {error}"));
         }
     }
 
@@ -82,15 +115,20 @@ impl Issuer {
         let now = unix_seconds() as i64;
         let least = (self.settings.lifetime.as_secs() / 3 * 2) as i64;
         let own = read_certificate(&pair.cert_file).ok().filter(|it| issuing_member(it) == Some(member));
+        let own = own.filter(|it| self.authorities().signer().has_signed(it));
         own.and_then(|it| validity(&it)).is_some_and(|(from, until)| from <= now && until - now > least)
     }
 
-    pub async fn run(self: Arc<Self>, member: u64) {
+    pub async fn run(self: Arc<Self>, cluster: Arc<Cluster>) {
         loop {
             tokio::time::sleep(MAX_CHECK_INTERVAL.min(self.settings.lifetime / 10)).await;
-            tokio::task::block_in_place(|| self.renew(member));
+            tokio::task::block_in_place(|| self.renew(&cluster));
         }
     }
+}
+
+fn key_of(pair: &KeyPair) -> Option<Fingerprint> {
+    key_fingerprint(&read_certificate(&pair.cert_file).ok()?)
 }
 
 /// Returns the flag of each certificate in use, and when that expires, in seconds since the Unix epoch.

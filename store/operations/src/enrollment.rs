@@ -1,38 +1,67 @@
-//! The gRPC service `Enrollment`, through which a machine with a [token](crate::token) becomes a member.
+//! The gRPC service `Enrollment`, through which a machine with a [token](crate::token) becomes a member, and
+//! through which access is withdrawn again.
 //!
 //! The new member gets the authority's key and the master keys, so every member can do what the first can. It
 //! begins as a learner, so a machine that never starts costs no majority.
 
+pub mod tokens;
+
 use std::sync::Arc;
 
 use quorate_admin::{Service, audit, propose};
+use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::RpcResult;
 use quorate_config::{Url, same_urls};
-use quorate_kv::{Command, MemberChange};
+use quorate_kv::trust::TrustChange;
+use quorate_kv::{Command, DirectoryChange, MemberChange, levels};
 use quorate_node::Cluster;
 use quorate_node::identity::unix_seconds;
-use quorate_protocol::NodeId;
 use quorate_wire::PeerResponse;
 use tonic::{Request, Response, Status, async_trait};
 
 use crate::certificates::Issuer;
+use crate::service::Operations;
 use crate::token::JoinToken;
-
-/// The most members that a token names.
-const MAX_ENDPOINTS: usize = 3;
-/// A token cannot be revoked, so it must not last long.
-const MAX_TTL_SECONDS: u64 = 7 * 24 * 3600;
+use crate::{revocation, rotation};
 
 pub struct Enrollment(pub Service);
 
-fn refuse(why: impl std::fmt::Display) -> Status {
+pub fn refuse(why: impl std::fmt::Display) -> Status {
     Status::failed_precondition(format!("quorate: {why}"))
 }
 
-fn issuer(cluster: &Cluster) -> Result<Arc<Issuer>, Status> {
-    let issuer = quorate_admin::service::<crate::service::Operations>(cluster)?.issuer.clone();
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub fn operations(cluster: &Cluster) -> Result<Arc<Operations>, ApiError> {
+    quorate_admin::service(cluster)
+}
+
+pub fn issuer(cluster: &Cluster) -> Result<Arc<Issuer>, Status> {
+    let issuer = operations(cluster)?.issuer.clone();
     issuer.ok_or_else(|| refuse("this cluster was not made by `quorate init`: see `quorate member add`"))
+}
+
+fn command(change: TrustChange) -> Command {
+    Command::Keyspace(DirectoryChange::Trust(change))
+}
+
+/// Replicates a change. The directory may ignore it, so the caller looks at the result there.
+pub async fn change(cluster: &Cluster, change: TrustChange) -> Result<(), Status> {
+    propose(cluster, command(change)).await
+}
+
+/// Fails below level 8. It waits briefly, because a new cluster takes a moment to reach that level.
+pub async fn check_level(cluster: &Cluster) -> Result<(), ApiError> {
+    let any = command(TrustChange::RevokeTokens(Vec::new()));
+    cluster.wait_for_level(&any).await.then_some(()).ok_or(ApiError::NeedsLevel8)
+}
+
+/// Returns true if the directory lists the valid tokens.
+fn has_list(cluster: &Cluster) -> bool {
+    cluster.node.level.get() >= levels::TRUST
 }
 
 async fn add_member(cluster: &Arc<Cluster>, request: &pb::JoinRequest) -> Result<(), Status> {
@@ -88,9 +117,10 @@ impl pb::enrollment_server::Enrollment for Enrollment {
         request: Request<pb::AuthorityGetRequest>,
     ) -> RpcResult<pb::AuthorityGetResponse> {
         let (caller, _) = self.0.admit(request)?;
-        Ok(Response::new(pb::AuthorityGetResponse {
-            certificate: issuer(caller.cluster())?.authority.chain().into(),
-        }))
+        let authorities = issuer(caller.cluster())?.authorities();
+        let certificate = authorities.bundle();
+        let signer = Some(authorities.signer().chain()).filter(|it| *it != certificate).unwrap_or_default();
+        Ok(Response::new(pb::AuthorityGetResponse { signer: signer.into(), certificate }))
     }
 
     async fn join_token_create(
@@ -98,19 +128,7 @@ impl pb::enrollment_server::Enrollment for Enrollment {
         request: Request<pb::JoinTokenCreateRequest>,
     ) -> RpcResult<pb::JoinTokenCreateResponse> {
         let (caller, request) = self.0.admit(request)?;
-        let cluster = caller.cluster();
-        if !(1..=MAX_TTL_SECONDS).contains(&request.ttl_seconds) {
-            return Err(Status::invalid_argument("quorate: a token lasts from 1s to 168h"));
-        }
-        let members = cluster.members();
-        let running = members
-            .iter()
-            .filter(|it| it.id == cluster.member() || cluster.node.peers.is_responsive(NodeId(it.id)));
-        let urls = running.filter_map(|member| member.client_urls.first()?.parse::<Url>().ok());
-        let endpoints = urls.take(MAX_ENDPOINTS).map(|url| url.authority()).collect();
-        let token =
-            JoinToken::new(&issuer(cluster)?.authority, endpoints, unix_seconds() + request.ttl_seconds);
-        Ok(Response::new(pb::JoinTokenCreateResponse { token: token.to_string() }))
+        tokens::create(&caller, request.ttl_seconds).await.map(Response::new)
     }
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> RpcResult<pb::JoinResponse> {
@@ -119,20 +137,111 @@ impl pb::enrollment_server::Enrollment for Enrollment {
         let cluster = caller.cluster();
         let issuer = issuer(cluster)?;
         let token = request.token.parse::<JoinToken>().map_err(refuse)?;
-        token.verify(&issuer.authority, unix_seconds()).map_err(refuse)?;
+        caller.confirm_read().await?;
+        let directory = cluster.directory();
+        let trust = has_list(cluster).then(|| directory.trust());
+        let signer = Arc::clone(issuer.authorities().signer());
+        token.verify(&signer, trust, &request.proof_of_key, unix_seconds()).map_err(refuse)?;
         let master_keys =
             caller.config().files.s3_master_key_file.as_ref().map(std::fs::read_to_string).transpose();
         let master_keys =
             master_keys.map_err(|error| refuse(format_args!("cannot read the master keys: {error}")))?;
-        caller.confirm_read().await?;
         add_member(cluster, &request).await?;
-        cluster.node.events.record(&actor, "join", &format!("{} {}", request.name, request.peer_url), false);
+        let credential = match request.proof_of_key.is_empty() {
+            true => format!("token {}", tokens::id(&token.fingerprint())),
+            false => "the authority's key".into(),
+        };
+        let detail = format!("{} {} with {credential}", request.name, request.peer_url);
+        cluster.node.events.record(&actor, "join", &detail, false);
+        // From here on a rotation waits for the new member, so it is at most one stage behind.
+        rotation::follow(cluster, None).await?;
+        let authorities = issuer.authorities();
         Ok(Response::new(pb::JoinResponse {
-            authority_key: issuer.authority.key(),
+            authority_key: authorities.signer().key(),
+            rotation: authorities.rotation().unwrap_or_default(),
             master_keys: master_keys.unwrap_or_default(),
             initial_cluster: initial_cluster(cluster, &request),
             protocol: caller.config().protocol.to_string(),
+            authority_chain: authorities.signer().chain().into(),
             certificate_lifetime_seconds: issuer.settings.lifetime.as_secs(),
         }))
+    }
+
+    async fn join_token_list(
+        &self,
+        request: Request<pb::JoinTokenListRequest>,
+    ) -> RpcResult<pb::JoinTokenListResponse> {
+        let (caller, _) = self.0.admit(request)?;
+        caller.confirm_read().await?;
+        tokens::list(caller.cluster()).await.map(Response::new)
+    }
+
+    async fn join_token_revoke(
+        &self,
+        request: Request<pb::JoinTokenRevokeRequest>,
+    ) -> RpcResult<pb::JoinTokenRevokeResponse> {
+        let (caller, request) = self.0.admit(request)?;
+        caller.confirm_read().await?;
+        tokens::revoke(caller.cluster(), &request).await.map(Response::new)
+    }
+
+    async fn certificate_list(
+        &self,
+        request: Request<pb::CertificateListRequest>,
+    ) -> RpcResult<pb::CertificateListResponse> {
+        let (caller, _) = self.0.admit(request)?;
+        caller.confirm_read().await?;
+        Ok(Response::new(revocation::list(caller.cluster())))
+    }
+
+    async fn certificate_revoke(
+        &self,
+        request: Request<pb::CertificateRevokeRequest>,
+    ) -> RpcResult<pb::CertificateRevokeResponse> {
+        let (caller, request) = self.0.admit(request)?;
+        caller.confirm_read().await?;
+        revocation::revoke(caller.cluster(), &request).await.map(Response::new)
+    }
+
+    async fn certificate_reinstate(
+        &self,
+        request: Request<pb::CertificateReinstateRequest>,
+    ) -> RpcResult<pb::CertificateReinstateResponse> {
+        let (caller, request) = self.0.admit(request)?;
+        caller.confirm_read().await?;
+        revocation::reinstate(caller.cluster(), &request.key).await.map(Response::new)
+    }
+
+    async fn authority_status(
+        &self,
+        request: Request<pb::AuthorityStatusRequest>,
+    ) -> RpcResult<pb::AuthorityStatusResponse> {
+        let (caller, _) = self.0.admit(request)?;
+        caller.confirm_read().await?;
+        rotation::status(caller.cluster()).map(Response::new)
+    }
+
+    async fn authority_rotate(
+        &self,
+        request: Request<pb::AuthorityRotateRequest>,
+    ) -> RpcResult<pb::AuthorityRotateResponse> {
+        let (caller, request) = self.0.admit(request)?;
+        caller.confirm_read().await?;
+        let cluster = Arc::clone(caller.cluster());
+        // Until it is stored, the new key is only in this task, which must therefore outlive the client.
+        let rotate = async move { rotation::rotate(&cluster, &request).await };
+        caller.run_in(&caller.cluster().node.runtime, rotate).await?.map(Response::new)
+    }
+
+    async fn authority_erased(
+        &self,
+        request: Request<pb::AuthorityErasedRequest>,
+    ) -> RpcResult<pb::AuthorityErasedResponse> {
+        let (caller, _) = self.0.admit(request)?;
+        caller.confirm_read().await?;
+        let cluster = caller.cluster();
+        issuer(cluster)?;
+        change(cluster, TrustChange::Erased { removals: rotation::removals(cluster) }).await?;
+        Ok(Response::new(pb::AuthorityErasedResponse {}))
     }
 }

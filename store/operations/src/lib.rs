@@ -3,6 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `enrollment`, [`token`], `certificates`, `defaults` | clusters of `quorate init` and `quorate join` |
+//! | `revocation`, `rotation` | withdrawing certificates, and replacing the authority |
 //! | `applications` | `quorate app` |
 //! | `trash` | `quorate trash` |
 //! | `balancing` | `quorate balance` |
@@ -23,6 +24,8 @@ mod console;
 mod defaults;
 mod enrollment;
 mod events;
+mod revocation;
+mod rotation;
 mod routes;
 mod service;
 pub mod token;

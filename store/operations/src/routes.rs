@@ -9,8 +9,9 @@ use crate::activity::Activity;
 use crate::applications::Applications;
 use crate::backup::Backups;
 use crate::balancing::Balancing;
-use crate::enrollment::Enrollment;
+use crate::enrollment::{Enrollment, tokens};
 use crate::events::Events;
+use crate::revocation;
 use crate::transactions::Transactions;
 use crate::trash::Trash;
 use crate::voters::Voters;
@@ -116,6 +117,21 @@ const ENROLLMENT: &[Route] = &[
     Route::new("JoinTokenCreate", "cluster/token")
         .event("token", detail!(|it: pb::JoinTokenCreateRequest| format!("valid for {}s", it.ttl_seconds))),
     Route::new("Join", "").need(Need::Nothing),
+    Route::new("JoinTokenList", "cluster/token/list"),
+    Route::new("JoinTokenRevoke", "cluster/token/revoke")
+        .event("token revoke", detail!(|it: pb::JoinTokenRevokeRequest| tokens::describe(it))),
+    Route::new("CertificateList", "certificate/list"),
+    Route::new("CertificateRevoke", "certificate/revoke")
+        .write()
+        .event("certificate revoke", detail!(|it: pb::CertificateRevokeRequest| revocation::describe(it))),
+    Route::new("CertificateReinstate", "certificate/reinstate")
+        .event("certificate reinstate", detail!(|it: pb::CertificateReinstateRequest| it.key.clone())),
+    Route::new("AuthorityStatus", "authority/status"),
+    Route::new("AuthorityRotate", "authority/rotate").write().event(
+        "authority rotate",
+        detail!(|it: pb::AuthorityRotateRequest| format!("begin={} finish={}", it.begin, it.finish)),
+    ),
+    Route::new("AuthorityErased", "authority/erased").event("authority erased", detail!()),
 ];
 
 const VOTERS: &[Route] = &[

@@ -1,11 +1,13 @@
 //! The administration as a [`Service`] of a member. It runs no replicas, only background tasks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::metrics::MetricType::Gauge;
 use quorate_admin::{BuildResult, Registry};
 use quorate_config::{ClusterState, Config};
+use quorate_kv::trust::Fingerprint;
 use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder};
 use quorate_node::metrics::family::{Family, Value, one};
 use quorate_node::ports::{Listener, Port, PortOpener};
@@ -18,7 +20,7 @@ use tonic::Status;
 
 use crate::applications::upkeep;
 use crate::certificates::{self, Issuer};
-use crate::{defaults, events, trash, voters};
+use crate::{defaults, enrollment, events, revocation, rotation, trash, voters};
 
 const OBSERVATION_INTERVAL: Duration = Duration::from_secs(2);
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -55,15 +57,26 @@ impl ServiceBuilder for Builder {
     }
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
-        self.issuer.iter().for_each(|issuer| issuer.renew(cluster.member()));
-        Arc::new(Operations { cluster: Arc::clone(cluster), registry: self.registry, issuer: self.issuer })
+        self.issuer.iter().for_each(|issuer| issuer.renew(cluster));
+        Arc::new(Operations {
+            cluster: Arc::clone(cluster),
+            registry: self.registry,
+            issuer: self.issuer,
+            reviewing: Default::default(),
+            rotating: Default::default(),
+        })
     }
 }
 
 pub struct Operations {
-    cluster: Arc<Cluster>,
+    pub cluster: Arc<Cluster>,
     registry: &'static Registry,
     pub issuer: Option<Arc<Issuer>>,
+    /// The revoked keys at the last review. It is held from reading the directory until acting on it, so that
+    /// older decisions never follow newer ones.
+    pub reviewing: parking_lot::Mutex<BTreeSet<Fingerprint>>,
+    /// Held likewise, for a step of a rotation.
+    pub rotating: Arc<tokio::sync::Mutex<()>>,
 }
 
 type Duty = for<'a> fn(&'a Arc<Cluster>, &'static Registry) -> Task<'a, Result<(), Status>>;
@@ -101,8 +114,15 @@ impl Service for Operations {
     fn start(self: Arc<Self>, _: Vec<Vec<Port>>, _: &PortOpener) -> Vec<(&'static str, Job)> {
         let node = &self.cluster.node;
         if let Some(issuer) = self.issuer.clone() {
-            node.workers.spawn(&node.runtime, ("certificates", Box::pin(issuer.run(self.cluster.member()))));
+            node.workers
+                .spawn(&node.runtime, ("certificates", Box::pin(issuer.run(Arc::clone(&self.cluster)))));
+            rotation::serve(&self.cluster);
+            node.workers
+                .spawn(&node.runtime, ("authority", Box::pin(rotation::run(Arc::clone(&self.cluster)))));
         }
+        revocation::serve(&self.cluster);
+        node.workers
+            .spawn(&node.runtime, ("revocations", Box::pin(revocation::run(Arc::clone(&self.cluster)))));
         node.spawn_when_ready(
             &node.runtime,
             ("events", Box::pin(events::replicate(Arc::clone(&self.cluster)))),
@@ -131,6 +151,12 @@ impl Service for Operations {
                 ));
                 sleep(OBSERVATION_INTERVAL).await;
             }
+            while let Err(status) = enrollment::tokens::list_first(self).await {
+                report_failure(format_args!("the token of `init` is not listed yet: {}", status.message()));
+                sleep(OBSERVATION_INTERVAL).await;
+            }
+            // The member has caught up, and may have missed a revocation.
+            _ = revocation::review(&self.cluster).await;
             Ok(())
         })
     }
@@ -138,6 +164,7 @@ impl Service for Operations {
     fn warnings(&self) -> Vec<String> {
         let auth = self.cluster.users().unwrap_or_default();
         let mut warnings = certificates::warnings(&self.cluster.node.config);
+        warnings.extend(self.issuer.iter().filter_map(|_| rotation::warning(&self.cluster)));
         warnings.extend(voters::warnings(&self.cluster));
         // The status has just taken a survey.
         if let Some(assessed) = self.cluster.last_survey(std::time::Duration::MAX) {

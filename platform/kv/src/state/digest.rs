@@ -293,6 +293,7 @@ impl Fnv {
         self.unless_default(directory.balancing());
         self.unless_default(&directory.administration());
         self.unless_default(directory.trash());
+        self.unless_default(directory.trust());
         self.unless_default(directory.erasure());
     }
 

@@ -104,6 +104,9 @@ pub trait Service: Any + Send + Sync {
         Vec::new()
     }
 
+    /// Forgets the tokens of logins, which the logs of former members have, too. Their clients log in again.
+    fn end_logins(&self) {}
+
     /// Deletes the garbage of the service's groups now, ahead of a sweep of the buckets. Returns false if a
     /// group does not answer.
     fn sweep(&self) -> Task<'_, bool> {

@@ -31,8 +31,8 @@ const PER_LINK: usize = 4;
 /// The tunnels that are budgeted for each peer, in both directions together. They are opened on first use.
 const TUNNELS: usize = 16;
 
-/// The descriptors of a tunnel with TLS: its socket, a socket pair, and a copy of two of them.
-const PER_TLS_TUNNEL: usize = 5;
+/// The descriptors of a tunnel with TLS: its socket, a socket pair, and a copy of one end of that.
+const PER_TLS_TUNNEL: usize = 4;
 
 /// The connections from each further member: its link, and a snapshot or the handshake of a tunnel.
 const SLOTS_PER_MEMBER: usize = 2;

@@ -247,17 +247,19 @@ async fn connect(
     socket: Socket,
     mut open: DrainGuard,
 ) {
+    let client = open.client();
     let begin = async {
         let (mut socket, mut info) = acceptor.accept(socket).await?;
         // The certificates of a removed member identify nobody.
         if info.issuing_member.is_some_and(|member| !node.peers.accepts(quorate_protocol::NodeId(member))) {
             Arc::make_mut(&mut info).certificate_name = None;
+        } else if let Socket::Tls(stream) = &mut socket {
+            stream.watch(&node.peers.watchlist, client.clone())?;
         }
         drop(node);
         let begun = read_preface(&mut socket, frontend.preface()).await?;
         Ok::<_, io::Error>((socket, info, begun))
     };
-    let client = open.client();
     let timeout = tokio::time::sleep(BEGIN_TIMEOUT);
     let too_late = async {
         open.closing().await;

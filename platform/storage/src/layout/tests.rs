@@ -253,6 +253,7 @@ fn applications_the_trash_and_events_are_stored() {
     let directory = [
         DirectoryChange::CloseKeyspaces(true),
         DirectoryChange::Initialized,
+        DirectoryChange::Trust(quorate_kv::trust::TrustChange::Erased { removals: 1 }),
         DirectoryChange::Create {
             name: "a".into(),
             settings: Default::default(),

@@ -59,7 +59,12 @@ fn key_identifier(fields: &Fields) -> ASN1Result<Vec<u8>> {
 
 /// Reads a private key in PKCS #8, PKCS #1 or SEC 1. `rcgen` itself takes only the first.
 pub fn key(path: &Path) -> Result<rcgen::KeyPair, TlsError> {
-    let candidates = match PrivateKeyDer::from_pem_slice(&files::read(path)?) {
+    parse_key(&files::read(path)?, path)
+}
+
+/// Like [`key`], for the content of the file `path`.
+pub fn parse_key(pem: &[u8], path: &Path) -> Result<rcgen::KeyPair, TlsError> {
+    let candidates = match PrivateKeyDer::from_pem_slice(pem) {
         Ok(PrivateKeyDer::Pkcs1(key)) => vec![pkcs8(RSA, None, key.secret_pkcs1_der())],
         Ok(PrivateKeyDer::Sec1(key)) => {
             CURVES.map(|curve| pkcs8(ELLIPTIC_CURVE, Some(curve), key.secret_sec1_der())).into()

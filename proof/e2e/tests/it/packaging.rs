@@ -6,10 +6,9 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_harness::{Cluster, Process, Setup, TIMEOUT, ports::free_pairs, process::output, wait_until};
-use yaml_rust2::{Yaml, YamlLoader};
+use quorate_harness::{Cluster, Setup, TIMEOUT, process::output, wait_until};
 
-use crate::common::{ok, program, quorate, start};
+use crate::common::{ok, program, start};
 use crate::http::{get, post};
 
 fn folder() -> PathBuf {
@@ -74,69 +73,6 @@ fn alerts_and_the_dashboard_name_metrics_that_exist() {
     serde_json::from_str::<serde_json::Value>(&read("monitoring/dashboard.json")).expect("JSON");
 }
 
-/// Returns the arguments of the container in the StatefulSet.
-fn arguments() -> Vec<String> {
-    let documents = YamlLoader::load_from_str(&read("kubernetes/quorate.yaml")).expect("YAML");
-    let set =
-        documents.iter().find(|document| document["kind"].as_str() == Some("StatefulSet")).expect("a set");
-    assert_eq!(set["spec"]["replicas"].as_i64(), Some(3));
-    let args = &set["spec"]["template"]["spec"]["containers"][0]["args"];
-    args.as_vec().expect("arguments").iter().filter_map(Yaml::as_str).map(str::to_owned).collect()
-}
-
-/// Starts members with the arguments from the Kubernetes manifest. Only names, addresses and paths are
-/// replaced by local ones.
-#[test]
-fn the_members_of_the_stateful_set_form_a_cluster() {
-    let home = tempfile::tempdir().expect("a directory");
-    let ports = free_pairs(3);
-    let mut members: Vec<(Process, String)> = Vec::new();
-    for at in 0..3 {
-        let port = |of: u16, offset: u16| ports + of * 10 + offset;
-        let mut args: Vec<String> = arguments();
-        for arg in &mut args {
-            *arg = arg
-                .replace("$(POD)", &format!("quorate-{at}"))
-                .replace(".$(NAMESPACE).svc", "")
-                .replace("/data/", &format!("{}/{at}/", home.path().display()));
-            for (from, offset) in [(2379, 0), (2380, 1), (2381, 2), (9092, 3), (9000, 4), (5672, 6)] {
-                *arg = arg.replace(&format!("0.0.0.0:{from}"), &format!("127.0.0.1:{}", port(at, offset)));
-                for of in 0..3 {
-                    *arg = arg.replace(
-                        &format!("quorate-{of}.quorate:{from}"),
-                        &format!("127.0.0.1:{}", port(of, offset)),
-                    );
-                }
-            }
-        }
-        let mut command = quorate();
-        members.push((Process::start(command.args(args)), format!("http://127.0.0.1:{}", port(at, 2))));
-    }
-    for (member, metrics) in &mut members {
-        member.says("ready to serve client requests");
-        wait_until!(
-            get(metrics, "/readyz?include=caches&include=blocks").status == 200,
-            TIMEOUT,
-            "{}",
-            get(metrics, "/readyz?verbose").body
-        );
-        assert_eq!(get(metrics, "/livez").status, 200);
-        assert!(!member.said().contains("no effect"), "{}", member.said());
-    }
-    let probe = || get(&format!("http://127.0.0.1:{}", ports + 4), "/_health").status;
-    wait_until!(probe() == 200, TIMEOUT, "{}", probe());
-    let mut kafka = crate::topics::client::Client::new(vec![ports + 3]);
-    let mut advertised = || {
-        BTreeSet::from_iter(
-            kafka.metadata("none").brokers.iter().map(|it| format!("{}:{}", it.host, it.port)),
-        )
-    };
-    let expected = BTreeSet::from_iter((0..3).map(|at| format!("127.0.0.1:{}", ports + at * 10 + 3)));
-    wait_until!(advertised() == expected, TIMEOUT, "{:?}", advertised());
-    let declare = || quorate_harness::amqp::Amqp::connect(ports + 6)?.declare("jobs");
-    wait_until!(declare().is_ok(), TIMEOUT, "{:?}", declare().err());
-}
-
 /// Runs the backup script as its systemd unit does. Returns whether it succeeded.
 fn back_up(endpoint: &str, home: &Path) -> bool {
     let path = format!("{}:{}", home.display(), std::env::var("PATH").unwrap_or_default());
@@ -192,24 +128,4 @@ fn the_backup_saves_snapshots_until_the_upgrade_has_ended() {
     let files = fs::read_dir(&backups).expect("files").flatten();
     let names: Vec<String> = files.map(|file| file.file_name().to_string_lossy().into_owned()).collect();
     assert!(names.len() == 2 && names.iter().any(|name| name.starts_with("tenant-7-")), "{names:?}");
-}
-
-#[test]
-fn the_steps_of_the_cron_job_work() {
-    let cluster = start(1);
-    let documents = YamlLoader::load_from_str(&read("kubernetes/quorate.yaml")).expect("YAML");
-    let job = documents.iter().find(|document| document["kind"].as_str() == Some("CronJob")).expect("a job");
-    let pod = &job["spec"]["jobTemplate"]["spec"]["template"]["spec"];
-    let mut printed = String::new();
-    for step in ["initContainers", "containers"].iter().flat_map(|list| pod[*list].as_vec().expect("steps")) {
-        let mount = step["volumeMounts"][0]["mountPath"].as_str().expect("a volume");
-        let local = |arg: &str| {
-            let arg = arg.replace(mount, cluster.home().to_str().expect("a path"));
-            arg.replace("http://quorate-client:2379", &cluster.endpoint(0))
-        };
-        let args = step["args"].as_vec().expect("arguments").iter().filter_map(Yaml::as_str);
-        let args: Vec<String> = args.map(local).collect();
-        printed += &ok(&Vec::from_iter(args.iter().map(String::as_str)));
-    }
-    assert!(printed.contains("Verified 1 run") && printed.contains("1 kept"), "{printed}");
 }

@@ -13,6 +13,7 @@ mod grants;
 mod isolation;
 mod kafka_security;
 mod machine;
+mod manifest;
 mod migration;
 mod obstacles;
 mod pacing;
@@ -22,6 +23,7 @@ mod routes;
 mod snapshots;
 mod topics;
 mod trash;
+mod withdrawal;
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};

@@ -206,6 +206,13 @@ impl Service for EtcdService {
         self.ports.lock().as_ref().map_or(0, |(ports, _)| ports.sockets())
     }
 
+    fn end_logins(&self) {
+        let replicas = self.cluster.replicas();
+        let keyspaces =
+            replicas.iter().filter_map(|replica| self.cluster.host::<KeyspaceReplica>(replica.id));
+        keyspaces.for_each(|keyspace| keyspace.authenticator.tokens.forget_all());
+    }
+
     fn memory_of_groups(&self) -> Vec<(GroupId, u64)> {
         let held = |id| Some((id, self.cluster.host::<KeyspaceReplica>(id)?.memory.used() as u64));
         self.cluster.replicas().iter().filter_map(|replica| held(replica.id)).collect()

@@ -1,6 +1,6 @@
 //! `quorate app`: administers applications. Each is one identity for all protocols, with its own resources.
 
-mod environment;
+pub(super) mod environment;
 mod show;
 
 use quorate_api::proto::quorate as pb;

@@ -77,8 +77,11 @@ impl Members {
             Action::Add { name, peer_urls, learner } => return add(context, &name, peer_urls, learner).await,
             Action::Remove { member, force } => {
                 let member = member.resolve(context).await?;
+                // The asked member may be the one that leaves.
+                let has_authority = super::authority::is_own(context).await;
                 let answer = force.client(context).write(&pb::MemberRemoveRequest { id: member }).await?;
                 warn_of_blocks(&answer);
+                explain_rest(has_authority, &answer);
                 (member, "removed from", answer.header, answer.members)
             }
             Action::Update { member, peer_urls } => {
@@ -97,6 +100,21 @@ impl Members {
         let cluster = header.as_ref().ok_or_else(|| super::incomplete("header"))?.cluster_id;
         let text = format!("Member {member:16x} {done} cluster {cluster:16x}\n");
         context.output.show(&answer(header, members), text)
+    }
+}
+
+/// Says what the disk of a removed member still opens, and how to end that.
+fn explain_rest(has_authority: bool, answer: &pb::MemberRemoveResponse) {
+    let mut urls = answer.members.iter().flat_map(|member| &member.peer_ur_ls);
+    if has_authority {
+        eprintln!("Its disk still has the authority's key, and the secrets of applications.");
+        eprintln!("  Once its data is no longer needed, erase it, and run `quorate authority erased`.");
+        eprintln!(
+            "  If it is lost or stolen, run `quorate authority rotate`, and `quorate app rotate` for each"
+        );
+        eprintln!("  application. Then replace other access keys of S3, the passwords and the master key.");
+    } else if urls.any(|url| url.starts_with("https:")) {
+        eprintln!("Its certificates are still valid: add them to --peer-crl-file and --client-crl-file.");
     }
 }
 

@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use quorate_operations::token::JoinToken;
+use quorate_operations::token::{JoinToken, first_token_file};
 use quorate_server::identity::unix_seconds;
-use quorate_tls::authority::ClusterAuthority;
+use quorate_tls::authority::{Authorities, ClusterAuthority};
 use quorate_tls::issue::write;
 
 use super::Result;
@@ -51,10 +51,12 @@ impl Init {
         }
         self.check_token_file()?;
         let authority = machine.own_authority()?.map_or_else(ClusterAuthority::generate, Ok)?;
-        authority.save(&folder)?;
+        let authorities = Authorities::from(authority);
+        authorities.save(&folder)?;
         self.provide_master_key()?;
         let endpoints = config.advertise_client_urls.iter().map(|url| url.authority()).collect();
-        let token = JoinToken::new(&authority, endpoints, unix_seconds() + TOKEN_SECONDS);
+        let token = JoinToken::new(authorities.signer(), endpoints, unix_seconds() + TOKEN_SECONDS);
+        write(&first_token_file(&folder), &token.to_string(), 0o600)?;
         self.token_file.iter().try_for_each(|path| write(path, &format!("{token}\n"), 0o600))?;
         machine.finish(&settings)?;
         eprintln!("No backup has these secrets. Keep a copy of them, apart from the backups:");

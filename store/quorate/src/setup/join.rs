@@ -5,7 +5,7 @@
 //! verified.
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_api::ApiError;
@@ -14,6 +14,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_client::{Client, ClientError, Endpoint};
 use quorate_operations::token::JoinToken;
 use quorate_server::identity::unix_seconds;
+use quorate_tls::authority::{Authorities, ClusterAuthority};
 use quorate_tls::issue::write;
 use tonic::Code;
 
@@ -81,16 +82,16 @@ impl Join {
             return Err("a member that joins has one peer URL".into());
         };
         let request = pb::JoinRequest {
-            token: String::new(),
             name: config.name.clone(),
             peer_url: peer_url.to_string(),
             replace_lost_disk: self.replace_lost_disk,
+            ..Default::default()
         };
         let answer = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?
             .block_on(self.persist(request))?;
-        write(&machine.folder().authority().key_file, &answer.authority_key, 0o600)?;
+        self.authorities(&answer)?.save(&machine.folder())?;
         if !answer.master_keys.is_empty() {
             write(&machine.master_key_file(), &answer.master_keys, 0o600)?;
         }
@@ -103,6 +104,19 @@ impl Join {
             settings.set("These count only at the first start.", "initial-cluster-state", "existing");
             settings.set("", "initial-cluster", &answer.initial_cluster);
         }))
+    }
+
+    fn authorities(&self, answer: &pb::JoinResponse) -> Result<Authorities> {
+        let origin = Path::new("the cluster's answer");
+        if !answer.rotation.is_empty() {
+            return Ok(Authorities::from_rotation(&answer.rotation, origin)?);
+        }
+        // Release 0.5 sends only the key of the authority that the token has pinned.
+        let chain = match &*answer.authority_chain {
+            "" => std::fs::read_to_string(self.machine.folder().authority().cert_file)?,
+            chain => chain.into(),
+        };
+        Ok(ClusterAuthority::from_pem(&(chain + &answer.authority_key), origin)?.into())
     }
 
     async fn persist(&self, request: pb::JoinRequest) -> Result<pb::JoinResponse> {
@@ -135,10 +149,12 @@ impl Join {
         let endpoints = endpoints.map(|it| format!("https://{it}").parse());
         let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, String>>()?;
         let unverified = Client::for_endpoints(endpoints.clone(), None, CALL_TIMEOUT);
-        let chain = unverified.read(&pb::AuthorityGetRequest {}).await?.certificate;
+        let pb::AuthorityGetResponse { certificate, signer } =
+            unverified.read(&pb::AuthorityGetRequest {}).await?;
+        let chain = if signer.is_empty() { certificate } else { signer };
         if !token.pins(&chain) {
             return Err(format!(
-                "the token is for another cluster than the one at {}",
+                "the token is for another cluster than the one at {}, or is older than its authority",
                 token.endpoints.join(", ")
             )
             .into());
@@ -147,7 +163,11 @@ impl Join {
         write(&file, &chain, 0o644)?;
         // The call can be repeated, so it is tried at one member after another, like a read.
         let verified = Client::for_endpoints(endpoints, Some(file), CALL_TIMEOUT);
-        Ok(verified.read(&pb::JoinRequest { token: token.to_string(), ..request }).await?)
+        let proof_of_key =
+            self.machine.own_authority()?.map(|it| token.proof_of_key(&it)).unwrap_or_default();
+        Ok(verified
+            .read(&pb::JoinRequest { token: token.to_string(), proof_of_key: proof_of_key.into(), ..request })
+            .await?)
     }
 
     fn token(&self) -> Result<JoinToken> {

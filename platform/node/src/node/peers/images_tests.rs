@@ -61,7 +61,7 @@ fn send(
             removed: false,
         };
         write_all(&mut socket, &hello.to_frame()).expect("a hello is sent");
-        receive(socket.into_parts().0).unwrap_or(0)
+        receive(Arc::into_inner(socket.into_parts().0).expect("its only owner")).unwrap_or(0)
     });
     let local =
         Local { protocol: "raft", cluster: 7, node: SENDER, incarnation: 1, level: Arc::new(Level::new(3)) };

@@ -90,7 +90,9 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     let mut socket = peers.tls.accept(socket, TIMEOUT)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     socket.socket().set_write_timeout(Some(TIMEOUT))?;
-    let Some(from) = shake_hands(peers, &mut socket)? else {
+    let from = shake_hands(peers, &mut socket)?;
+    socket.watch(&peers.watchlist, from.map(|member| member.0));
+    let Some(from) = from else {
         return serve_unknown_peer(peers, &mut socket);
     };
     let _tracked = peers.track(from, socket.socket());

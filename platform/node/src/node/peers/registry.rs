@@ -17,6 +17,7 @@ use quorate_kv::Member;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Encode;
 use quorate_storage::ImageReader;
+use quorate_tls::watchlist::Watchlist;
 use quorate_wire::{FrameError, Packet, PeerRequest, PeerResponse, Roster, encode_message};
 use tokio::sync::oneshot;
 
@@ -87,6 +88,8 @@ impl std::fmt::Debug for Images {
 pub struct Peers {
     pub(super) local: Local,
     pub(super) tls: PeerTls,
+    /// The connections of peers and of clients on which a certificate was presented.
+    pub watchlist: Watchlist,
     pub(super) groups: Arc<Groups>,
     names: MemberNames,
     pub(crate) detector: RwLock<Detector>,
@@ -145,6 +148,7 @@ impl Peers {
             refused_snapshots: Mutex::default(),
             local,
             tls,
+            watchlist: Watchlist::default(),
             groups,
             names,
             links: RwLock::default(),
@@ -187,7 +191,7 @@ impl Peers {
 
     /// Returns true if a connection from this peer is accepted: there is a link to it, or it is not known to
     /// have been removed.
-    pub(crate) fn accepts(&self, from: NodeId) -> bool {
+    pub fn accepts(&self, from: NodeId) -> bool {
         self.links.read().contains_key(&from) || !self.removed.lock().contains(&from)
     }
 

@@ -118,7 +118,6 @@ fn keep_connected(peers: &Peers, to: NodeId, link: &Arc<Link>) {
             Ok((socket, seal)) => {
                 last_error.clear();
                 tracing::info!(to = peers.name_of(to), "connected to a peer");
-                let socket = Arc::new(socket);
                 link.connect(&socket, seal);
                 peers.report_on(link, |detector| detector.on_connected(to));
                 send_roster(peers, link);
@@ -155,7 +154,7 @@ fn retry_interval(absence: Duration) -> Duration {
     (absence / 32).clamp(RETRY_INTERVAL, MAX_RETRY_INTERVAL)
 }
 
-fn non_blocking(stream: Stream) -> io::Result<(TcpStream, Seal)> {
+fn non_blocking(stream: Stream) -> io::Result<(Arc<TcpStream>, Seal)> {
     let (socket, seal) = stream.into_parts();
     socket.set_nonblocking(true)?;
     Ok((socket, seal))
@@ -224,6 +223,7 @@ fn shake_hands(peers: &Peers, to: NodeId, socket: TcpStream, host: Option<&str>)
         group.removed_by_peers();
     }
     checked.map_err(io::Error::other)?;
+    socket.watch(&peers.watchlist, Some(to.0));
     drop(tracked);
     Ok(socket)
 }

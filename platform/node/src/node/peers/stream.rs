@@ -10,13 +10,15 @@
 use std::fmt;
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_tls::certificate::check_address;
-use quorate_tls::rustls::pki_types::ServerName;
+use quorate_tls::rustls::pki_types::{CertificateDer, ServerName};
 use quorate_tls::rustls::{ClientConnection, Connection};
-use quorate_tls::{Client, Server};
+use quorate_tls::watchlist::{Presented, Role, Watchlist};
+use quorate_tls::{Client, Deadline, Server};
 
 /// The maximum number of buffers that are encrypted in one call.
 const SEALED_AT_ONCE: usize = 64;
@@ -50,9 +52,10 @@ impl PeerTls {
         let Some(server) = &self.server else { return Ok(Stream::plain(socket)) };
         let at = Instant::now() + timeout;
         let connection = server.accept(&mut Deadline { socket: &socket, at })?;
-        let stream = Stream::handshake(socket, connection.into(), at)?;
+        let mut stream = Stream::handshake(socket, connection.into(), at)?;
+        stream.presented = stream.certificates().and_then(|chain| server.presented(chain));
         if self.checks_address
-            && let Some(certificate) = stream.tls.as_ref().and_then(|tls| tls.peer_certificates()?.first())
+            && let Some(certificate) = stream.certificates().and_then(<[_]>::first)
         {
             let address = stream.socket.peer_addr()?.ip();
             check_address(certificate, address).map_err(io::Error::other)?;
@@ -73,25 +76,42 @@ impl PeerTls {
             )
         })?;
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let connection = ClientConnection::new(client.config(), name).map_err(io::Error::other)?;
-        Stream::handshake(socket, connection.into(), Instant::now() + timeout)
+        let connection = ClientConnection::new(client.config(), name.clone()).map_err(io::Error::other)?;
+        let mut stream = Stream::handshake(socket, connection.into(), Instant::now() + timeout)?;
+        stream.presented = stream.certificates().and_then(|chain| client.presented(chain, name));
+        Ok(stream)
     }
 }
 
 pub struct Stream {
-    socket: TcpStream,
+    /// A watchlist has a weak reference to it, which takes no further descriptor.
+    socket: Arc<TcpStream>,
     tls: Option<Box<Connection>>,
+    /// The other side's certificates, until the stream is watched.
+    presented: Option<Presented>,
     read_timeout: Option<Duration>,
 }
 
 impl Stream {
     /// Returns the member that has issued the other side's certificate, if a member has.
     pub fn issuing_member(&self) -> Option<u64> {
-        quorate_tls::authority::issuing_member(self.tls.as_ref()?.peer_certificates()?.first()?)
+        quorate_tls::authority::issuing_member(self.certificates()?.first()?)
+    }
+
+    fn certificates(&self) -> Option<&[CertificateDer<'static>]> {
+        self.tls.as_ref()?.peer_certificates()
+    }
+
+    /// Makes the connection end once the other side's certificate is withdrawn, or `member` is removed. That
+    /// also holds for the link or the tunnel that it becomes.
+    pub fn watch(&mut self, watchlist: &Watchlist, member: Option<u64>) {
+        if let Some(presented) = self.presented.take() {
+            watchlist.add(presented, Role::Peer(member), Arc::downgrade(&self.socket) as _);
+        }
     }
 
     fn plain(socket: TcpStream) -> Stream {
-        Stream { socket, tls: None, read_timeout: None }
+        Stream { socket: Arc::new(socket), tls: None, presented: None, read_timeout: None }
     }
 
     fn handshake(socket: TcpStream, mut tls: Connection, until: Instant) -> io::Result<Stream> {
@@ -99,7 +119,7 @@ impl Stream {
         while tls.is_handshaking() || tls.wants_write() {
             tls.complete_io(&mut deadline)?;
         }
-        Ok(Stream { socket, tls: Some(Box::new(tls)), read_timeout: None })
+        Ok(Stream { tls: Some(Box::new(tls)), ..Stream::plain(socket) })
     }
 
     /// Returns the underlying socket, to be configured, polled or shut down.
@@ -117,18 +137,18 @@ impl Stream {
     pub fn finish(&mut self) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify();
-            write_tls(tls, &mut &self.socket)?;
+            write_tls(tls, &mut &*self.socket)?;
         }
         self.socket.shutdown(Shutdown::Write)
     }
 
     /// Returns the socket and its TLS connection.
-    pub fn into_tls(self) -> (TcpStream, Option<Box<Connection>>) {
+    pub fn into_tls(self) -> (Arc<TcpStream>, Option<Box<Connection>>) {
         (self.socket, self.tls)
     }
 
     /// Splits the stream into the socket and the `Seal` that encrypts the bytes written to it.
-    pub fn into_parts(self) -> (TcpStream, Seal) {
+    pub fn into_parts(self) -> (Arc<TcpStream>, Seal) {
         (self.socket, Seal(self.tls))
     }
 }
@@ -142,7 +162,7 @@ fn write_tls(tls: &mut Connection, socket: &mut impl Write) -> io::Result<()> {
 
 impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(tls) = &mut self.tls else { return self.socket.read(buffer) };
+        let Some(tls) = &mut self.tls else { return (&*self.socket).read(buffer) };
         let begun = Instant::now();
         loop {
             match tls.reader().read(buffer) {
@@ -157,9 +177,9 @@ impl Read for Stream {
             if self.read_timeout.is_some_and(|timeout| begun.elapsed() > timeout) {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            tls.read_tls(&mut self.socket)?;
+            tls.read_tls(&mut &*self.socket)?;
             tls.process_new_packets().map_err(io::Error::other)?;
-            write_tls(tls, &mut self.socket)?;
+            write_tls(tls, &mut &*self.socket)?;
         }
     }
 }
@@ -170,9 +190,9 @@ impl Write for Stream {
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        let Some(tls) = &mut self.tls else { return self.socket.write_vectored(slices) };
+        let Some(tls) = &mut self.tls else { return (&*self.socket).write_vectored(slices) };
         let written = tls.writer().write_vectored(slices)?;
-        write_tls(tls, &mut self.socket)?;
+        write_tls(tls, &mut &*self.socket)?;
         Ok(written)
     }
 
@@ -211,39 +231,5 @@ impl Seal {
 impl fmt::Debug for Seal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0.is_some() { "Seal(TLS)" } else { "Seal(none)" })
-    }
-}
-
-/// A socket whose reads and writes fail after a deadline, even if the peer keeps trickling bytes.
-struct Deadline<'a> {
-    socket: &'a TcpStream,
-    at: Instant,
-}
-
-impl Deadline<'_> {
-    fn left(&self) -> io::Result<Option<Duration>> {
-        let left = self.at.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake takes too long"));
-        }
-        Ok(Some(left))
-    }
-}
-
-impl Read for Deadline<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.socket.set_read_timeout(self.left()?)?;
-        self.socket.read(buffer)
-    }
-}
-
-impl Write for Deadline<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.socket.set_write_timeout(self.left()?)?;
-        self.socket.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

@@ -107,20 +107,20 @@ impl Stream {
         SockRef::from(&socket).set_tcp_keepalive(&probes)?;
         let Some(tls) = tls else {
             socket.set_nonblocking(true)?;
-            return Ok(Tunnel::Tcp(socket));
+            return Ok(Tunnel::Tcp(Arc::try_unwrap(socket).or_else(|shared| shared.try_clone())?));
         };
         let (inner, outer) = UnixStream::pair()?;
         outer.set_nonblocking(true)?;
         let tls = Arc::new(Mutex::new(*tls));
-        let sealing = (Arc::clone(&tls), inner.try_clone()?, socket.try_clone()?);
+        let sealing = (Arc::clone(&tls), inner.try_clone()?, Arc::clone(&socket));
         threads::spawn(move || {
-            let (tls, mut inner, mut socket) = sealing;
-            let _ = seal(&tls, &mut inner, &mut socket);
+            let (tls, mut inner, socket) = sealing;
+            let _ = seal(&tls, &mut inner, &mut &*socket);
             let _ = socket.shutdown(Shutdown::Write);
         })?;
         threads::spawn(move || {
-            let (mut socket, mut inner) = (socket, inner);
-            let _ = open(&tls, &mut socket, &mut inner);
+            let mut inner = inner;
+            let _ = open(&tls, &mut &*socket, &mut inner);
             let _ = inner.shutdown(Shutdown::Both);
             let _ = socket.shutdown(Shutdown::Both);
         })?;

@@ -12,10 +12,40 @@ use crate::packaging::{MIRROR_METRICS, MONITORING, named_metrics, read};
 /// Starts mirrors with the arguments from the Kubernetes manifest. Only names, addresses and paths are
 /// replaced by local ones. As in Kubernetes, every pod is a seed, through which other pods can join the ring.
 #[test]
-fn the_pods_of_the_daemon_set_form_a_ring() {
-    let documents = YamlLoader::load_from_str(&read("kubernetes/mirror.yaml")).expect("YAML");
-    let set =
-        documents.iter().find(|document| document["kind"].as_str() == Some("DaemonSet")).expect("a set");
+fn the_pods_of_the_daemon_sets_form_rings() {
+    let sets = documents("DaemonSet");
+    assert_eq!(sets.len(), 2);
+    sets.iter().for_each(form_ring);
+}
+
+fn documents(kind: &str) -> Vec<Yaml> {
+    let all = YamlLoader::load_from_str(&read("kubernetes/mirror.yaml")).expect("YAML");
+    all.into_iter().filter(|document| document["kind"].as_str() == Some(kind)).collect()
+}
+
+/// A client of an origin's port downloads with the mirror's address.
+#[test]
+fn an_origins_port_is_on_loopback_or_behind_a_network_policy() {
+    for set in documents("DaemonSet") {
+        let pod = &set["spec"]["template"]["spec"];
+        let args = pod["containers"][0]["args"].as_vec().expect("arguments").iter().filter_map(Yaml::as_str);
+        let is_guarded = documents("NetworkPolicy").iter().any(|policy| {
+            let rules = policy["spec"]["ingress"].as_vec().expect("rules");
+            policy["spec"]["podSelector"] == set["spec"]["selector"]
+                && rules.iter().all(|it| it["from"].is_array())
+        });
+        for origin in args.filter_map(|arg| arg.strip_prefix("--origin=")) {
+            assert!(
+                origin.starts_with("127.0.0.1:") || is_guarded && pod["hostNetwork"].is_badvalue(),
+                "{origin}"
+            );
+        }
+    }
+}
+
+fn form_ring(set: &Yaml) {
+    let seeds = format!("{}-peers", set["metadata"]["name"].as_str().expect("a name"));
+    assert!(documents("Service").iter().any(|service| service["metadata"]["name"].as_str() == Some(&seeds)));
     let container = &set["spec"]["template"]["spec"]["containers"][0];
     let args = container["args"].as_vec().expect("arguments").iter().filter_map(Yaml::as_str);
     let line = Vec::from_iter(args.skip(1)).join(" ");
@@ -26,9 +56,10 @@ fn the_pods_of_the_daemon_set_form_a_ring() {
     let nodes = peers.each_ref().map(|peer| {
         let line = line
             .replace("$(NODE_IP):2370", peer)
+            .replace("$(POD_IP):2370", peer)
             .replace("127.0.0.1:5001=https://registry.example.com", &format!("0={}", origin.url))
-            .replace("$(NODE_IP):5002=https://models.example.com", &format!("0={}/models", origin.url))
-            .replace(documents[0]["metadata"]["name"].as_str().expect("a service"), &peers.join(","))
+            .replace("$(POD_IP):5002=https://models.example.com", &format!("0={}", origin.url))
+            .replace(&seeds, &peers.join(","))
             .replace("/etc/quorate/", "")
             .replace("/var/cache/", "");
         assert!(!line.contains("example.com") && !line.contains("=/"), "{line}");

@@ -97,6 +97,12 @@ impl Machine {
         self.await_ready();
     }
 
+    /// Like [`start`](Self::start), with the program of an earlier release.
+    pub fn start_release(&mut self, program: &std::path::Path, line: &str) {
+        self.process = Some(Process::start(bare(program).args(self.setup_command(line).get_args())));
+        self.await_ready();
+    }
+
     /// Starts the member as a service manager does, without waiting.
     pub fn serve(&mut self) {
         let file = self.path("quorate.yaml");

@@ -54,10 +54,16 @@ fn certificates_decide_who_is_served_and_are_renewed_without_a_restart() {
         };
         refused(port, misled, "it trusts another authority").await;
 
+        let mut kept = connect(port, office.trusting(Some(&office.client("carol")))).await.expect("served");
         office.revoke(&[&alice]);
         refused(port, office.trusting(Some(&alice)), "its certificate is revoked now").await;
         connect(port, office.trusting(Some(&bob))).await.expect("bob no longer is");
-        client.get("a", None).await.expect("an open connection goes on");
+        let revoked_at = std::time::Instant::now();
+        while client.get("a", None).await.is_ok() {
+            assert!(revoked_at.elapsed() < Duration::from_secs(10), "her open connection goes on");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        kept.get("a", None).await.expect("the connections of others go on");
 
         let before = server_certificate(port, office.trusting(Some(&bob))).await;
         office.server();

@@ -65,6 +65,31 @@ fn members_with_certificates_form_a_cluster_and_others_stay_out() {
     works(&cluster, "b");
 }
 
+#[test]
+fn a_member_whose_certificate_is_revoked_loses_its_links() {
+    let office = Office::new();
+    let pairs = [0, 1, 2].map(|at| office.issue(&format!("m{at}"), &Subject::new("member", &["127.0.0.1"])));
+    office.revoke(&[]);
+    let mut cluster = Cluster::prepare(Setup { peer_scheme: "https", ..setup(3) });
+    for at in 0..3 {
+        let [cert, key] = ["pem", "key"].map(|suffix| format!("m{at}.{suffix}"));
+        let mut files =
+            vec![("peer-cert-file", &*cert), ("peer-key-file", &*key), ("peer-trusted-ca-file", "ca.pem")];
+        // The revoked member does not cooperate.
+        files.extend((at < 2).then_some(("peer-crl-file", "crl.pem")));
+        cluster.launch_with(at, &Vec::from_iter(office.flags(&files).iter().map(String::as_str)));
+    }
+    (0..3).for_each(|at| cluster.await_ready(at));
+    works(&cluster, "a");
+
+    office.revoke(&[&pairs[2]]);
+    let is_cut_off = || !cluster.run(&[2], &["get", "a", "--command-timeout=1s"]).status.success();
+    let closed = |at| cluster.log(at).matches("a connection is closed").count();
+    quorate_harness::wait_until!(closed(0) >= 2 && closed(1) >= 2 && is_cut_off(), TIMEOUT, "it takes part");
+    cluster.retry(&[0], &["put", "b", "1"], TIMEOUT);
+    assert_eq!(cluster.ok(2, &["get", "b", "--consistency=s"]), "");
+}
+
 fn hello() -> Vec<u8> {
     quorate_wire::Hello::stranger("raft", 0).to_frame().concat()
 }

@@ -77,7 +77,7 @@ async fn authority(client: &Client) -> Result<Option<String>, ClientError> {
 }
 
 /// Returns only the certificates of a PEM file, which may also hold a private key.
-fn certificates(pem: &str) -> String {
+pub fn certificates(pem: &str) -> String {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
     let bodies = pem.split(BEGIN).skip(1).filter_map(|block| block.split_once(END));
