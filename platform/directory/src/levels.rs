@@ -181,6 +181,9 @@ pub const CACHE_SPLIT_CHECKS: u32 = 8;
 /// A cache takes back what it has popped for a client that it has closed.
 pub const CACHE_POP_RETURNS: u32 = 8;
 
+/// The directory lists join tokens and revoked certificates, and the authority can be replaced.
+pub const TRUST: u32 = 8;
+
 /// Virtual hosts exist, and members relay AMQP connections to each other.
 pub const VIRTUAL_HOSTS: u32 = 7;
 

@@ -196,6 +196,7 @@ const SHARDING: u8 = 90;
 const VOTING: u8 = 40;
 const BALANCING: u8 = 50;
 const ERASURE: u8 = 100;
+const TRUST: u8 = 110;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -319,6 +320,10 @@ fn put_last_parts(out: &mut Writer, directory: &Directory) {
         out.u8(ERASURE);
         directory.erasure().encode(out);
     }
+    if *directory.trust() != Default::default() {
+        out.u8(TRUST);
+        directory.trust().encode(out);
+    }
 }
 
 pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
@@ -356,6 +361,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             AUTOMATIC_REPLICAS => directory_of(&mut meta).mark_replicas_as_automatic(),
             SHARDING => directory_of(&mut meta).set_sharding(Decode::decode(&mut input)?),
             ERASURE => directory_of(&mut meta).set_erasure(Decode::decode(&mut input)?),
+            TRUST => directory_of(&mut meta).set_trust(Decode::decode(&mut input)?),
             PINS => directory_of(&mut meta).set_pins(Decode::decode(&mut input)?),
             BALANCING => directory_of(&mut meta).set_balancing(Decode::decode(&mut input)?),
             RECALLS => {

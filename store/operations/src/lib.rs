@@ -3,6 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `enrollment`, [`token`], `certificates` | clusters of `quorate init` and `quorate join` |
+//! | `revocation`, `rotation` | withdrawing certificates, and replacing the authority |
 //! | `defaults` | what every cluster sets by itself |
 //! | `applications` | `quorate app` |
 //! | `trash` | `quorate trash` |
@@ -24,6 +25,8 @@ mod console;
 mod defaults;
 mod enrollment;
 mod events;
+mod revocation;
+mod rotation;
 mod routes;
 mod service;
 pub mod token;

@@ -15,6 +15,7 @@ mod groups;
 mod isolation;
 mod kafka_security;
 mod machine;
+mod manifest;
 mod migration;
 mod obstacles;
 mod pacing;
@@ -25,6 +26,7 @@ mod routes;
 mod snapshots;
 mod topics;
 mod trash;
+mod withdrawal;
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
