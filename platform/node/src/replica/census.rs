@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use quorate_kv::HashKv;
 use quorate_protocol::NodeId;
 use quorate_wire::{PeerRequest, PeerResponse, StateHash};
@@ -25,6 +26,42 @@ const STEP_RECORDS: usize = 1000;
 
 /// The delay before a member that was behind is asked for its hash again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long after a member has become ready it compares all its replicas, unless the interval is shorter.
+const FIRST_DELAY: Duration = Duration::from_secs(10);
+
+/// The pause after a round of comparisons is at least this many times as long as that round.
+const MIN_PAUSE_FACTOR: u32 = 20;
+
+/// Calls `compare` for the replicas of a kind, one after the other, for as long as the member runs: soon after its
+/// start for all of them, and then at every `--corrupt-check-time` for those that it leads.
+pub async fn compare_regularly<T, F: Future<Output = ()>>(
+    first: &Replica,
+    replicas: impl Fn() -> Vec<T>,
+    is_leader: impl Fn(&T) -> bool,
+    compare: impl Fn(T) -> F,
+) {
+    let interval = first.node.config.corrupt_check_time;
+    if interval.is_zero() {
+        return;
+    }
+    first.node.readiness.wait().await;
+    let mut pause = interval.min(FIRST_DELAY);
+    let mut is_first = true;
+    loop {
+        tokio::time::sleep(pause).await;
+        let begun = Instant::now();
+        for replica in replicas() {
+            if is_first || is_leader(&replica) {
+                compare(replica).await;
+            }
+        }
+        is_first = false;
+        // An interval below the first delay is taken literally.
+        pause =
+            if interval < FIRST_DELAY { interval } else { interval.max(begun.elapsed() * MIN_PAUSE_FACTOR) };
+    }
+}
 
 /// The members, grouped by the hash of their data.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -110,9 +147,9 @@ impl Replica {
         hash.map_or(PeerResponse::NotFound, PeerResponse::HashKv)
     }
 
-    /// Compares this member's data with the data of each other replica for which `is_asked` returns true.
-    /// Members that do not answer in time are left out.
-    pub async fn take_census(self: &Arc<Self>, is_asked: impl Fn(NodeId) -> bool) -> Option<Census> {
+    /// Compares this member's data with the data of the other replicas, until all have answered or `is_enough`
+    /// returns true. Members that do not answer in time are left out.
+    pub async fn take_census(self: &Arc<Self>, is_enough: impl Fn(&Census) -> bool) -> Option<Census> {
         let begun = Instant::now();
         let replica = Arc::clone(self);
         let ours = tokio::task::spawn_blocking(move || replica.hash_state(i64::MAX)).await.ok()??;
@@ -121,9 +158,17 @@ impl Replica {
         others.remove(&NodeId(self.member()));
         let mut census = Census { members: others.len() + 1, ..Census::default() };
         census.by_hash.insert(ours.hash, vec![self.member()]);
-        others.retain(|node| is_asked(*node));
-        let answers = join_all(others.iter().map(|node| self.ask_hash(*node, ours, deadline))).await;
-        for (node, theirs) in others.into_iter().zip(answers) {
+        others.retain(|node| self.node.peers.is_responsive(*node));
+        let ask = |node| {
+            // A question must run to its end, which unregisters it.
+            let replica = Arc::clone(self);
+            tokio::spawn(async move { (node, replica.ask_hash(node, ours, deadline).await) })
+        };
+        let mut answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();
+        while !is_enough(&census)
+            && let Some(answer) = answers.next().await
+        {
+            let (node, theirs) = answer.ok()?;
             let Some((theirs, is_equal)) =
                 theirs.and_then(|theirs| Some((theirs, is_equal(&ours, &theirs)?)))
             else {

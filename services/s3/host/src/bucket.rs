@@ -1,6 +1,9 @@
 //! The replica of a bucket on a member. It hosts the bucket's machine, proposes commands and waits for them,
 //! and answers queries from its state.
 
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -38,6 +41,19 @@ pub enum Verdict {
 
 layout!(enum Verdict "verdict: unknown" { 1 => Sound, 2 => Disputed, 3 => Diverged });
 
+/// The file in a replica's folder that exists while its verdict is `Diverged`.
+const DIVERGED_FILE: &str = "diverged";
+
+fn record_divergence(folder: &Path, is_diverged: bool) -> io::Result<()> {
+    let path = folder.join(DIVERGED_FILE);
+    match (is_diverged, path.try_exists()?) {
+        (true, false) => File::create(path)?.sync_all()?,
+        (false, true) => fs::remove_file(path)?,
+        _ => return Ok(()),
+    }
+    File::open(folder)?.sync_all()
+}
+
 pub struct BucketReplica {
     replica: Arc<Replica>,
     state: RwLock<State<Store>>,
@@ -49,14 +65,19 @@ pub struct BucketReplica {
 
 impl BucketReplica {
     pub fn new(replica: &Arc<Replica>, state: State<Store>) -> Self {
-        BucketReplica {
+        let is_diverged = replica.files.directory.join(DIVERGED_FILE).exists();
+        let bucket = BucketReplica {
             replica: Arc::clone(replica),
             machine: SharedMachine::new(BucketKind::default(), &state),
             state: RwLock::new(state),
             proposer: Proposer::new(replica),
             verdict: Mutex::default(),
             blob_changes: ChangeCache::default(),
+        };
+        if is_diverged {
+            bucket.accept(Verdict::Diverged);
         }
+        bucket
     }
 
     pub fn accept(&self, verdict: Verdict) {
@@ -67,8 +88,12 @@ impl BucketReplica {
         }
         *known = verdict;
         self.replica.set_diverged(verdict == Verdict::Diverged);
+        let recorded = record_divergence(&self.replica.files.directory, verdict == Verdict::Diverged);
         drop(known);
         let group = self.replica.name();
+        if let Err(error) = recorded {
+            tracing::warn!(group, "the result of a comparison will not outlast a restart: {error}");
+        }
         match verdict {
             Verdict::Sound => tracing::info!(group, "this replica agrees with the majority"),
             Verdict::Disputed => tracing::error!(group, "the replicas differ, and no majority agrees"),

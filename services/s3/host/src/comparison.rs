@@ -1,11 +1,11 @@
 //! Finds the replicas of buckets whose records differ, with `--corrupt-check-time`.
 //!
-//! A bucket's leader takes a [census](quorate_node::replica::census), and sends each replica its verdict. A
+//! A member takes a [census](quorate_node::replica::census), and sends each replica its verdict. A
 //! diverged replica still votes, but does not lead, and answers no request: neither a client's, nor the
 //! question which blocks are garbage. Its member uses the other replicas instead.
 //!
-//! Verdicts are not stored, so that a comparison writes nothing and wakes no group. A member that restarts
-//! learns its verdicts again at the next comparison.
+//! Verdicts are not replicated, so that a comparison wakes no group. A diverged replica has a file in its folder,
+//! which keeps it from serving after a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,11 +15,12 @@ use quorate_kv::GroupKind;
 use quorate_node::Cluster;
 use quorate_node::metrics::family::{Family, one};
 use quorate_node::replica::Replica;
+use quorate_node::replica::census::compare_regularly;
 
 use crate::bucket::{Verdict, buckets_with};
 use crate::reports::{LEVEL, Reports, Request};
 
-/// Counts how often this member, as a bucket's leader, has compared that bucket's replicas.
+/// Counts how often this member has compared a bucket's replicas.
 #[derive(Default)]
 pub struct Comparisons {
     complete: AtomicU64,
@@ -28,33 +29,31 @@ pub struct Comparisons {
 }
 
 impl Comparisons {
-    /// Compares the replicas of the buckets that this member leads, one bucket after the other.
+    /// Compares the replicas of all buckets regularly, for as long as the member runs.
     pub async fn run(self: Arc<Self>, reports: Arc<Reports>) {
         let cluster = &reports.cluster;
-        let interval = cluster.node.config.corrupt_check_time;
-        while !interval.is_zero() {
-            tokio::time::sleep(interval).await;
-            if cluster.node.level.get() < LEVEL {
-                continue;
-            }
-            let ids = Vec::from_iter(cluster.directory().of_kind(GroupKind::Bucket).map(|(_, it)| it.id));
-            for id in ids {
-                if let Some(replica) = cluster.first.other(id).filter(|it| it.leadership.is_leader()) {
-                    let count = if Self::compare(&reports, &replica).await {
-                        &self.complete
-                    } else {
-                        &self.incomplete
-                    };
-                    count.fetch_add(1, Ordering::Relaxed);
-                }
-            }
-        }
+        let buckets = || {
+            let directory = cluster.directory();
+            let ids = directory.of_kind(GroupKind::Bucket).map(|(_, bucket)| bucket.id);
+            ids.filter(|_| cluster.node.level.get() >= LEVEL)
+                .filter_map(|id| cluster.first.other(id))
+                .collect()
+        };
+        let counts = &self;
+        let reports = &reports;
+        let compare = |replica: Arc<Replica>| async move {
+            let is_complete = Self::compare(reports, &replica).await;
+            let count = if is_complete { &counts.complete } else { &counts.incomplete };
+            count.fetch_add(1, Ordering::Relaxed);
+        };
+        compare_regularly(&cluster.first, buckets, |it: &Arc<Replica>| it.leadership.is_leader(), compare)
+            .await;
     }
 
     /// Compares a bucket's replicas, and tells each member whether its replica agrees with the majority.
     /// Returns true if all replicas could be compared.
     async fn compare(reports: &Reports, replica: &Arc<Replica>) -> bool {
-        let census = replica.take_census(|node| replica.node.peers.is_responsive(node)).await;
+        let census = replica.take_census(|_| false).await;
         let Some(census) = census else { return false };
         for member in census.compared() {
             let verdict = match census.majority() {

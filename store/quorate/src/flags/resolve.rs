@@ -150,8 +150,7 @@ impl Values {
     fn membership(&self) -> Result<Config, FlagError> {
         Ok(Config {
             corrupt_check_time: self.duration("corrupt-check-time")?,
-            has_initial_corrupt_check: self.truth("experimental-initial-corrupt-check")
-                || self.has_gate(INITIAL_CORRUPT_CHECK),
+            has_initial_corrupt_check: self.truth("experimental-initial-corrupt-check"),
             strict_reconfig_check: self.truth("strict-reconfig-check"),
             max_learners: self.number("max-learners")?,
             zone: self.get("zone").to_owned(),
@@ -367,11 +366,6 @@ impl Values {
             return Err(self.value_error("log-outputs", "--enable-log-rotation needs a file here"));
         }
         Ok(targets)
-    }
-
-    fn has_gate(&self, name: &str) -> bool {
-        let gates = self.get("feature-gates").split(',').filter_map(|item| item.trim().split_once('='));
-        gates.filter(|(gate, _)| *gate == name).any(|(_, value)| boolean(value) == Some(true))
     }
 
     fn log_rotation(&self) -> Result<Option<Rotation>, FlagError> {

@@ -346,21 +346,16 @@ const TABLE: &[Flag] = &[
     honoured(
         "corrupt-check-time",
         Duration,
-        "0s",
+        "1h",
         "how often replicas of keyspaces and buckets are compared; a keyspace that differs gets the alarm CORRUPT",
     ),
     honoured(
         "experimental-initial-corrupt-check",
         Bool,
-        "false",
-        "compare this member's data with the others' before it serves clients",
+        "true",
+        "compare this member's data with the others' before it serves clients; false starts one that is known to be right",
     ),
-    honoured(
-        "feature-gates",
-        Text,
-        "",
-        "Name=true,...; etcd's names are known, only InitialCorruptCheck has an effect",
-    ),
+    honoured("feature-gates", Text, "", "Name=true,...; etcd's names are known, and have no effect"),
     // Flags that are safe to ignore: they tune parts of etcd that Quorate lacks, or enable optional features.
     none("snapshot-catchup-entries", Number, "5000"),
     none("initial-election-tick-advance", Bool, "true"),

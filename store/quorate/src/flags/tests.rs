@@ -369,13 +369,13 @@ fn members_that_differ_are_looked_for() {
         assert!(!serve.warnings.iter().any(|warning| warning.contains("no effect")), "{:?}", serve.warnings);
         (serve.config.corrupt_check_time.as_secs(), serve.config.has_initial_corrupt_check)
     };
-    assert_eq!(flags(""), (0, false));
-    assert_eq!(flags("--corrupt-check-time 1h --feature-gates InitialCorruptCheck=false"), (3600, false));
+    assert_eq!(flags(""), (3600, true));
+    assert_eq!(flags("--corrupt-check-time 0s --experimental-initial-corrupt-check=false"), (0, false));
     assert_eq!(
         flags("--experimental-corrupt-check-time 5m --experimental-initial-corrupt-check"),
         (300, true)
     );
-    assert_eq!(flags("--feature-gates=InitialCorruptCheck=true"), (0, true));
+    assert_eq!(flags("--feature-gates=InitialCorruptCheck=true"), (3600, true));
 }
 
 /// Tests that the flags with which kubeadm starts etcd are accepted. The flags for certificates are left out

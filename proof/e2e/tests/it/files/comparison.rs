@@ -88,6 +88,15 @@ fn only_a_replica_that_differs_is_reported_and_it_does_not_serve_until_it_is_rep
     store.cluster.member_mut(2).says(&format!("move {} out", folder.display()));
     assert!(!store.cluster.run(&[0], &["node", "can-stop", "m1"]).status.success());
 
+    // No comparison takes place after this restart, so only the member's own record says that it differs.
+    store.cluster.kill(2);
+    [0, 1].into_iter().for_each(|at| store.cluster.hang(at, true));
+    store.cluster.launch(2);
+    store.cluster.member_mut(2).says(&format!("move {} out", folder.display()));
+    [0, 1].into_iter().for_each(|at| store.cluster.hang(at, false));
+    store.cluster.await_ready(2);
+    assert_right(&store.cluster);
+
     store.cluster.retry(&[0], &["node", "can-stop", "m2"], TIMEOUT);
     store.cluster.stop(2);
     fs::rename(folder, store.cluster.home().join("diverged")).expect("a folder");

@@ -2,7 +2,7 @@
 //!
 //! | flag | who compares, and when | what follows |
 //! |---|---|---|
-//! | `--corrupt-check-time` | the leader, with each of its followers, at the interval that the flag gives | the alarm `CORRUPT` is raised for each member that differs |
+//! | `--corrupt-check-time` | each member soon after its start, and the leader at the interval that the flag gives | the alarm `CORRUPT` is raised for each member that differs |
 //! | `--experimental-initial-corrupt-check` | each member, before it serves clients | the member stops if its data differ |
 //!
 //! The majority's hash counts as correct. If no hash has a majority, the corrupt member cannot be identified.
@@ -17,6 +17,7 @@ use quorate_api::ApiError;
 use quorate_keyspace::READ_ONLY_LEVEL;
 use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Meta};
 use quorate_node::replica::Replica;
+use quorate_node::replica::census::{Census, compare_regularly};
 use quorate_node::replica::conditions::Deadline;
 use quorate_node::workers::report_failure;
 
@@ -36,10 +37,12 @@ impl KeyspaceReplica {
     /// # Errors
     /// Fails if the members' data differ and no majority agrees with this member.
     pub async fn check_initially(self: &Arc<Self>) -> Result<(), String> {
-        let Some(census) = self.replica.take_census(|_| true).await.filter(|census| !census.agree()) else {
+        let is_confirmed = |census: &Census| census.majority().contains(&self.replica.member());
+        let Some(census) = self.replica.take_census(is_confirmed).await.filter(|census| !census.agree())
+        else {
             return Ok(());
         };
-        if census.majority().contains(&self.replica.member()) {
+        if is_confirmed(&census) {
             tracing::warn!(
                 "the data of these members differ from those of the majority: {:x?}",
                 census.suspects()
@@ -67,8 +70,8 @@ impl KeyspaceReplica {
         Ok(())
     }
 
-    async fn check_followers(self: &Arc<Self>) {
-        let Some(census) = self.replica.take_census(|_| true).await else { return };
+    async fn check_replicas(self: &Arc<Self>) {
+        let Some(census) = self.replica.take_census(|_| false).await else { return };
         for member in census.suspects() {
             let alarm = Alarm { kind: AlarmKind::Corrupt, member };
             if self.maintenance().alarms.contains_key(&alarm) {
@@ -89,15 +92,10 @@ impl KeyspaceReplica {
     }
 }
 
-/// Compares data hashes with the followers of every keyspace that this member leads, one after the other, for
-/// as long as the member runs.
+/// Compares the replicas of all keyspaces regularly, for as long as the member runs.
 pub async fn run(default: Arc<KeyspaceReplica>) {
-    let interval = default.node.config.corrupt_check_time;
-    while !interval.is_zero() {
-        tokio::time::sleep(interval).await;
-        let groups = [vec![Arc::clone(&default)], default.shared.keyspaces.all()].concat();
-        for group in groups.iter().filter(|group| group.replica.leadership.is_leader()) {
-            group.check_followers().await;
-        }
-    }
+    let keyspaces = || [vec![Arc::clone(&default)], default.shared.keyspaces.all()].concat();
+    let is_leader = |keyspace: &Arc<KeyspaceReplica>| keyspace.replica.leadership.is_leader();
+    let compare = |keyspace: Arc<KeyspaceReplica>| async move { keyspace.check_replicas().await };
+    compare_regularly(&default.replica, keyspaces, is_leader, compare).await;
 }

@@ -70,7 +70,11 @@ fn alarms(node: &Node) -> Vec<Alarm> {
 fn the_leader_raises_an_alarm_for_a_member_that_differs() {
     let directory = tempfile::tempdir().expect("a directory");
     let corrupt_check_time = Duration::from_millis(100);
-    let nodes = cluster(directory.path(), true, |config| Config { corrupt_check_time, ..config });
+    let nodes = cluster(directory.path(), true, |config| Config {
+        corrupt_check_time,
+        has_initial_corrupt_check: false,
+        ..config
+    });
     let begun = Instant::now();
     while alarms(&nodes[0]).is_empty() {
         assert!(begun.elapsed() < TIMEOUT, "nobody notices");
@@ -84,8 +88,7 @@ fn the_leader_raises_an_alarm_for_a_member_that_differs() {
 fn a_member_that_differs_does_not_serve_after_the_initial_check() {
     for is_damaged in [false, true] {
         let directory = tempfile::tempdir().expect("a directory");
-        let adapt = |config| Config { has_initial_corrupt_check: true, ..config };
-        let nodes = cluster(directory.path(), is_damaged, adapt);
+        let nodes = cluster(directory.path(), is_damaged, |config| config);
         let last = &nodes[DAMAGED];
         if is_damaged {
             let reason = last.stop_reasons().recv_timeout(TIMEOUT).expect("it ends");
