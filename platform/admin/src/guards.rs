@@ -32,7 +32,11 @@ pub enum Guard {
 }
 
 pub fn is_forced<T>(request: &Request<T>) -> bool {
-    request.metadata().get(FORCE).is_some_and(|value| value == "true")
+    has_force(request.metadata().as_ref())
+}
+
+pub(crate) fn has_force(headers: &http::HeaderMap) -> bool {
+    headers.get(FORCE).is_some_and(|value| value == "true")
 }
 
 /// Names the members whose absence has caused a refusal.

@@ -27,6 +27,7 @@ pub mod resources;
 mod route;
 pub mod transfer;
 pub mod trash;
+pub mod withdrawal;
 
 pub use admission::{Admission, Caller, Gate, Service};
 pub use member::{api_error, confirm_read, propose, refusal, service, users};

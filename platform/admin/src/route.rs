@@ -14,6 +14,15 @@ pub enum Need {
     Root,
 }
 
+/// What a method can take away from clients. Its call succeeds only once that is in effect on all members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Withdrawal {
+    /// A login or a right, which concerns all groups.
+    Rights,
+    /// A group, or its port or quota.
+    Groups,
+}
+
 /// Returns the detail of a request's event, or `None` if this request changes nothing.
 pub type Describe = fn(&dyn Any, &Cluster) -> Option<String>;
 
@@ -29,6 +38,7 @@ pub struct Route {
     pub is_for_learners: bool,
     /// True if only the end of the stream of responses shows whether a call has succeeded.
     pub has_late_outcome: bool,
+    pub withdrawal: Option<Withdrawal>,
     /// The action and the detail of the event that a call leaves.
     pub event: Option<(&'static str, Describe)>,
 }
@@ -43,6 +53,7 @@ impl Route {
             is_write: false,
             is_for_learners: false,
             has_late_outcome: false,
+            withdrawal: None,
             event: None,
         }
     }
@@ -61,6 +72,14 @@ impl Route {
 
     pub const fn late_outcome(self) -> Route {
         Route { has_late_outcome: true, ..self }
+    }
+
+    pub const fn withdraws_rights(self) -> Route {
+        Route { withdrawal: Some(Withdrawal::Rights), ..self }
+    }
+
+    pub const fn withdraws_groups(self) -> Route {
+        Route { withdrawal: Some(Withdrawal::Groups), ..self }
     }
 
     /// Makes each call leave an event. Write `describe` with [`detail!`](crate::detail).

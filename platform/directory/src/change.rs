@@ -119,6 +119,16 @@ pub enum DirectoryChange {
         during: Move,
         voters: Vec<u64>,
     },
+    /// Records that members have not confirmed the first group's log up to `index`. Requires level 8.
+    Outdated {
+        members: Vec<u64>,
+        index: u64,
+    },
+    /// Records that an outdated member has applied that log up to `index`. Requires level 8.
+    UpToDate {
+        member: u64,
+        index: u64,
+    },
     /// Requires level 7.
     Sharding(crate::ShardingChange),
     /// Requires level 7.

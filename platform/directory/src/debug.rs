@@ -31,6 +31,9 @@ impl fmt::Debug for Directory {
         if self.balancing != Default::default() {
             out.field("balancing", &self.balancing);
         }
+        if !self.outdated.is_empty() {
+            out.field("outdated", &self.outdated);
+        }
         if !self.pins.is_empty() {
             out.field("pins", &self.pins);
         }

@@ -49,6 +49,8 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     25 => BackedUp { begun_ms },
     26 => SetGroup { id, replicas, quota_bytes },
     50 => Balancing(change),
+    60 => Outdated { members, index },
+    61 => UpToDate { member, index },
     90 => Sharding(change),
     100 => Erasure(change),
 });

@@ -156,3 +156,9 @@ pub const CACHE_FLOW_CONTROL: u32 = 7;
 
 /// Virtual hosts exist, and members relay AMQP connections to each other.
 pub const VIRTUAL_HOSTS: u32 = 7;
+
+/// Every member names its disk in its hello.
+pub const DISK_IDENTITIES: u32 = 8;
+
+/// The directory records the members that have missed a deletion or the withdrawal of a right.
+pub const OUTDATED_MEMBERS: u32 = 8;

@@ -35,6 +35,7 @@ mod kind;
 mod layout;
 pub mod levels;
 mod members;
+mod outdated;
 mod pins;
 mod recalls;
 mod recovery;
@@ -91,6 +92,7 @@ pub struct Directory {
     caches: Caches,
     sharding: Sharding,
     pins: BTreeSet<u32>,
+    outdated: BTreeMap<u64, u64>,
     balancing: Balancing,
     administration: Administration,
     trash: BTreeMap<u32, Trashed>,
@@ -113,6 +115,7 @@ impl Default for Directory {
             caches: Caches::default(),
             sharding: Sharding::default(),
             pins: BTreeSet::new(),
+            outdated: BTreeMap::new(),
             balancing: Balancing::default(),
             administration: Administration::default(),
             trash: BTreeMap::new(),
@@ -288,6 +291,8 @@ impl Directory {
             DirectoryChange::SettleMoves(moves) => self.settle_moves(moves),
             DirectoryChange::Node { member, settings } => self.set_node(*member, settings, voters)?,
             DirectoryChange::Zone { member, zone } => self.set_zone(*member, zone),
+            DirectoryChange::Outdated { members, index } => self.mark_outdated(members, *index),
+            DirectoryChange::UpToDate { member, index } => self.mark_up_to_date(*member, *index),
             DirectoryChange::Pin(placed) => self.pin(placed, voters)?,
             DirectoryChange::Unpin(moves) => self.unpin(moves),
             DirectoryChange::Balancing(change) => self.change_balancing(change, voters)?,

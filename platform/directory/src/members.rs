@@ -39,6 +39,7 @@ impl Directory {
     /// Removes a member from all placements, after it has left the cluster.
     pub fn remove_member(&mut self, member: u64) {
         self.nodes.remove(&member);
+        self.outdated.remove(&member);
         self.caches.memory.remove(&member);
         self.keyspaces.values_mut().for_each(|entry| entry.remove_member(member));
         self.assign_positions();
@@ -46,6 +47,7 @@ impl Directory {
 
     /// Replaces the id of a member that has lost its data and returns under a new id.
     pub fn replace_member(&mut self, old: u64, new: u64) {
+        self.outdated.remove(&old);
         if let Some(bytes) = self.caches.memory.remove(&old) {
             self.caches.memory.insert(new, bytes);
         }

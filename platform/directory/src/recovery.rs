@@ -92,6 +92,7 @@ impl Directory {
     pub fn continue_alone(&mut self, member: u64, has: impl Fn(u32) -> bool) {
         self.nodes.clear();
         self.pins.clear();
+        self.outdated.clear();
         self.caches.memory.retain(|other, _| *other == member);
         self.recovery.rebuilds.clear();
         for (name, entry) in &mut self.keyspaces {

@@ -13,6 +13,7 @@ pub mod assessment;
 mod balancer;
 pub mod decision;
 pub mod guards;
+mod handovers;
 pub mod links;
 mod loads;
 pub mod placement;
@@ -26,4 +27,5 @@ pub mod space;
 pub mod voters;
 
 pub use balancer::{Balancer, Cluster, Moves, Timing, election_priority};
+pub use handovers::Handovers;
 pub use replicas::{Action, DELETED, Origin, Replicas, Stored};

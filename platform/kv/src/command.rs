@@ -271,6 +271,9 @@ impl Command {
         match self {
             Command::Level(level) => *level,
             Command::Load(_) => 4,
+            Command::Keyspace(DirectoryChange::Outdated { .. } | DirectoryChange::UpToDate { .. }) => {
+                crate::levels::OUTDATED_MEMBERS
+            }
             Command::Member(MemberChange::Voters { .. } | MemberChange::Policy(_)) => {
                 crate::levels::OBSERVERS
             }

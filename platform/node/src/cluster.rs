@@ -6,6 +6,7 @@
 
 mod announcement;
 pub(crate) mod detection;
+mod enforcement;
 pub mod export;
 mod history;
 mod levels;
@@ -37,6 +38,7 @@ use crate::node::rpc::Rpc;
 use crate::node::workers::Worker;
 use crate::node::{NodeContext, Task};
 use crate::replica::Replica;
+pub use enforcement::NotInEffect;
 pub use history::{History, Reading};
 pub use quorate_group::cluster::refusals::{Cause, Refusals};
 pub use recovery::NotRecovered;
@@ -85,6 +87,7 @@ pub struct Cluster {
     volumes: RwLock<Option<VolumeAccess>>,
     surveys: survey::Surveys,
     stop_notices: stopping::Notices,
+    enforcement: enforcement::Enforcement,
     samples: Mutex<history::Samples>,
     /// Signals that the failure detector may have changed its verdict on this member.
     condition_changed: Notify,
@@ -103,6 +106,7 @@ impl Cluster {
             volumes: RwLock::default(),
             surveys: survey::Surveys::default(),
             stop_notices: stopping::Notices::default(),
+            enforcement: enforcement::Enforcement::default(),
             samples: Mutex::default(),
             condition_changed: Notify::new(),
         })
@@ -177,11 +181,12 @@ impl Cluster {
         }
     }
 
-    /// Begins to answer the other members' calls: for status reports, for recent metrics, and stop notices.
+    /// Begins to answer the other members' calls: for reports, metrics, stop notices and confirmations.
     pub fn serve_peers(self: &Arc<Self>) {
         self.serve_reports();
         self.serve_history();
         self.serve_stop_notices();
+        self.serve_confirmations();
     }
 
     /// Returns the cluster's own background tasks.

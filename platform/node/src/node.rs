@@ -14,6 +14,7 @@ pub mod groups;
 pub mod identity;
 
 pub mod founder;
+pub mod known_disks;
 pub mod level;
 pub mod log;
 pub mod log_input;
@@ -115,7 +116,7 @@ pub struct NodeContext {
     pub events: events::Events,
     /// The connections and request rates of applications.
     pub tenants: Arc<quorate_budget::Tenants>,
-    pub stop_signal: StopSignal,
+    pub stop_signal: Arc<StopSignal>,
     pub readiness: Readiness,
     pub removal: Removal,
     /// The member's shutdown state. Its replica of the first group uses the same object.

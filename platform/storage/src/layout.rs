@@ -192,6 +192,7 @@ const EVENTS: u8 = 17;
 const SHARDING: u8 = 90;
 const VOTING: u8 = 40;
 const BALANCING: u8 = 50;
+const OUTDATED: u8 = 60;
 const ERASURE: u8 = 100;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
@@ -243,6 +244,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     if let Some(directory) = meta.directory.as_ref().filter(|it| *it.balancing() != Default::default()) {
         out.u8(BALANCING);
         directory.balancing().encode(&mut out);
+    }
+    if let Some(directory) = meta.directory.as_ref().filter(|it| !it.outdated().is_empty()) {
+        out.u8(OUTDATED);
+        directory.outdated().encode(&mut out);
     }
     if let Some(directory) = meta.directory.as_ref().filter(|it| !it.sharding().is_empty()) {
         out.u8(SHARDING);
@@ -333,6 +338,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             ERASURE => directory_of(&mut meta).set_erasure(Decode::decode(&mut input)?),
             PINS => directory_of(&mut meta).set_pins(Decode::decode(&mut input)?),
             BALANCING => directory_of(&mut meta).set_balancing(Decode::decode(&mut input)?),
+            OUTDATED => directory_of(&mut meta).set_outdated(Decode::decode(&mut input)?),
             RECALLS => {
                 for earlier in directory_of(&mut meta).earlier_mut() {
                     *earlier = Decode::decode(&mut input)?;

@@ -15,11 +15,14 @@
 //! two releases can decode each other's hello, and report why a connection is refused.
 //!
 //! Releases of level 3 begin their hello with the number 3 instead of the two levels, append no fields, and
-//! refuse a hello in any other format. Members send this old format as long as the cluster is at level 3.
+//! refuse a hello in any other format. A member whose log is from an earlier release sends this old format
+//! as long as the cluster is at level 3.
 
 use bytes::Bytes;
-use quorate_protocol::codec::{Decode, Malformed, Reader, Writer};
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Levels, NodeId, layout};
+
+use crate::Disks;
 
 /// In the old format of level 3, a hello begins with this number instead of the sender's levels.
 const WITHOUT_LEVELS: u32 = 3;
@@ -41,9 +44,28 @@ pub struct Hello {
     pub incarnation: u64,
     /// True if the sender knows that the receiver has been removed from the cluster.
     pub removed: bool,
+    /// The [disks](crate::disks) that the sender knows. It must be empty without `levels`, and is empty if the
+    /// sender's release is older than 0.6.
+    pub disks: Disks,
 }
 
-layout!(struct Hello { levels in optional_levels, protocol, cluster, from, to, incarnation, removed });
+layout!(struct Hello {
+    levels in optional_levels, protocol, cluster, from, to, incarnation, removed, disks in optional_disks
+});
+
+mod optional_disks {
+    use super::*;
+
+    pub fn encode(disks: &Disks, out: &mut Writer) {
+        if !disks.is_empty() {
+            disks.encode(out);
+        }
+    }
+
+    pub fn decode(input: &mut Reader) -> Result<Disks, Malformed> {
+        if input.remaining() == 0 { Ok(Disks::default()) } else { Decode::decode(input) }
+    }
+}
 
 mod optional_levels {
     use super::*;
@@ -113,6 +135,26 @@ pub enum HelloError {
          add it with `member add` and start it with an empty data directory and --initial-cluster-state=existing"
     )]
     Removed { by: u64, me: u64, cluster: u64 },
+    /// The peer knows this member with another disk.
+    #[error(
+        "member {by:x} knows this member, {me:x}, with another disk, so this data directory lacks its votes. If \
+         --data-dir is the wrong one, correct it; if the disk was lost, start once with --replace-lost-disk"
+    )]
+    OwnDisk { by: u64, me: u64 },
+    /// The peer has another disk than the one with which it is known here.
+    #[error(
+        "member {0:x} has another disk than before, and is refused until it starts with --replace-lost-disk"
+    )]
+    PeerDisk(u64),
+    /// The peer knows a third member with another disk.
+    #[error(
+        "member {from:x} has met member {about:x} with another disk than this member has, so the two have different \
+         histories: see \"A lost disk\" in the manual"
+    )]
+    ThirdDisk { from: u64, about: u64 },
+    /// The cluster's level demands a disk's id, and the peer has sent none.
+    #[error("member {0:x} does not name its disk: it must run release 0.6 or a later one")]
+    NoDisk(u64),
     /// The peer is not a member, and may only send the requests that a joining process needs.
     #[error("the peer is not a member (yet): it may only ask questions")]
     Stranger,
@@ -124,7 +166,8 @@ impl Hello {
     /// Returns the hello of a process that is not a member of any cluster.
     pub fn stranger(protocol: &str, incarnation: u64) -> Hello {
         let (protocol, none) = (protocol.to_owned(), NodeId(0));
-        Hello { levels: None, protocol, cluster: 0, from: none, to: none, incarnation, removed: false }
+        let disks = Disks::default();
+        Hello { levels: None, protocol, cluster: 0, from: none, to: none, incarnation, removed: false, disks }
     }
 
     pub fn is_stranger(&self) -> bool {
@@ -142,8 +185,8 @@ impl Hello {
             return Err(Malformed("hello: a stranger knows the cluster").into());
         }
         match input.remaining() {
-            0 => Ok(hello),
             _ if hello.levels.is_some() => Ok(hello),
+            0 if hello.disks.is_empty() => Ok(hello),
             _ => Err(Malformed("hello: trailing bytes").into()),
         }
     }
@@ -183,6 +226,23 @@ impl Hello {
                 Err(HelloError::Removed { by: from, me: local.node.0, cluster: local.cluster })
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Checks that a valid peer agrees with this member about all disks. `level` is the cluster's.
+    ///
+    /// # Errors
+    /// Fails if the two know a member with different disks, or if the peer must name its own and does not.
+    pub fn check_disks(&self, known: &Disks, level: u32) -> Result<(), HelloError> {
+        let from = self.from.0;
+        match known.disputed(&self.disks) {
+            Some(member) if member == self.to => Err(HelloError::OwnDisk { by: from, me: member.0 }),
+            Some(member) if member == self.from => Err(HelloError::PeerDisk(from)),
+            Some(member) => Err(HelloError::ThirdDisk { from, about: member.0 }),
+            None if self.disks.of(self.from).is_none() && level >= quorate_kv::levels::DISK_IDENTITIES => {
+                Err(HelloError::NoDisk(from))
+            }
+            None => Ok(()),
         }
     }
 }

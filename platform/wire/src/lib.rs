@@ -10,11 +10,13 @@
 //! input buffer.
 #![forbid(unsafe_code)]
 
+pub mod disks;
 pub mod frame;
 pub mod hello;
 pub mod packet;
 pub mod peer_request;
 
+pub use disks::{Disk, Disks};
 pub use frame::{Frame, FrameDecoder, FrameError, Kind, encode_frame, encode_segments};
 pub use hello::{Hello, HelloError, Local};
 pub use packet::{Packet, SnapshotChunk, encode_message};

@@ -12,8 +12,8 @@ use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::{Ballot, Index, Levels, LogId, NodeId};
 use quorate_wire::frame::{HEADER_BYTES, MAX_PAYLOAD_BYTES};
 use quorate_wire::{
-    Frame, FrameDecoder, FrameError, Hello, HelloError, Kind, Local, Packet, PeerRequest, PeerResponse,
-    Roster, SnapshotChunk, StateHash, encode_frame, encode_message,
+    Disk, Disks, Frame, FrameDecoder, FrameError, Hello, HelloError, Kind, Local, Packet, PeerRequest,
+    PeerResponse, Roster, SnapshotChunk, StateHash, encode_frame, encode_message,
 };
 
 fn packet() -> impl Strategy<Value = Packet> {
@@ -39,6 +39,7 @@ fn hello() -> impl Strategy<Value = Hello> {
             to: NodeId(to),
             incarnation,
             removed: incarnation % 2 == 1,
+            disks: Disks::default(),
         },
     )
 }
@@ -297,7 +298,33 @@ fn the_sender_refuses_an_oversized_payload() {
 
 fn greeting() -> Hello {
     let (from, to) = (NodeId(0xa), NodeId(0xb));
-    Hello { levels: None, protocol: "raft".into(), cluster: 0xc1, from, to, incarnation: 1, removed: false }
+    Hello { cluster: 0xc1, from, to, ..Hello::stranger("raft", 1) }
+}
+
+/// Returns what the first of these members knows, given as pairs of a member and its disk.
+fn disks(pairs: &[(u64, u64)]) -> Disks {
+    let mut disks = Disks::default();
+    pairs.iter().for_each(|&(member, id)| _ = disks.learn(&Disks::new(Disk { member: NodeId(member), id })));
+    disks
+}
+
+#[test]
+fn members_that_disagree_about_a_disk_refuse_each_other() {
+    let known = disks(&[(0xb, 1), (0xa, 2), (0xc, 3)]);
+    let check = |pairs: &[_], level| Hello { disks: disks(pairs), ..greeting() }.check_disks(&known, level);
+    assert_eq!(check(&[(0xa, 2), (0xb, 1), (0xd, 4)], 8), Ok(()));
+    assert_eq!(check(&[(0xa, 9)], 3), Err(HelloError::PeerDisk(0xa)));
+    assert_eq!(check(&[(0xa, 2), (0xc, 9), (0xb, 9)], 3), Err(HelloError::OwnDisk { by: 0xa, me: 0xb }));
+    assert_eq!(check(&[(0xa, 2), (0xc, 9)], 3), Err(HelloError::ThirdDisk { from: 0xa, about: 0xc }));
+    assert_eq!([check(&[], 7), check(&[], 8)], [Ok(()), Err(HelloError::NoDisk(0xa))]);
+}
+
+#[test]
+fn the_hello_of_a_large_cluster_fits_earlier_releases_and_has_the_disks_of_both_ends() {
+    let known = disks(&Vec::from_iter((1..=1000).map(|member| (member, member))));
+    let hello = Hello { levels: Some(Levels::OWN), disks: known.for_hello(NodeId(900)), ..greeting() };
+    assert!(hello.to_frame().concat().len() <= 1024);
+    assert_eq!([1, 900].map(|member| hello.disks.of(NodeId(member))), [Some(1), Some(900)]);
 }
 
 fn local() -> Local<'static> {
@@ -343,10 +370,12 @@ fn a_release_without_a_common_level_is_told_so() {
 /// `levels` field, trailing bytes are an error.
 #[test]
 fn what_a_later_release_adds_to_its_greeting_is_skipped() {
-    let later = Hello { levels: Some(Levels { min: 4, max: 5 }), ..greeting() };
+    let later = Hello { levels: Some(Levels { min: 8, max: 9 }), disks: disks(&[(0xa, 1)]), ..greeting() };
     let bytes = |hello: &Hello| [&Writer::whole(hello)[..], b"more"].concat();
     assert_eq!(Hello::decode(bytes(&later).into()), Ok(later));
-    assert_eq!(Hello::decode(bytes(&greeting()).into()), Err(Malformed("hello: trailing bytes").into()));
+    let old = Hello { disks: disks(&[(0xa, 1)]), ..greeting() };
+    assert_eq!(Hello::decode(Writer::whole(&old)), Err(Malformed("hello: trailing bytes").into()));
+    assert!(Hello::decode(bytes(&greeting()).into()).is_err());
 }
 
 fn read_back(hello: &Hello) -> Result<Hello, HelloError> {
@@ -470,4 +499,11 @@ fn an_encoding_never_changes() {
     encodings::check("tests/encodings/greeting-level-3.txt", &hellos, [greeting()]);
     let levels = Some(Levels { min: 3, max: 4 });
     encodings::check("tests/encodings/greeting-level-4.txt", &hellos, [Hello { levels, ..greeting() }]);
+    let levels = Some(Levels { min: 3, max: 8 });
+    let disks = disks(&[(0xa, 1), (0xb, Disk::INHERITED)]);
+    encodings::check(
+        "tests/encodings/greeting-level-8.txt",
+        &hellos,
+        [Hello { levels, disks, ..greeting() }],
+    );
 }

@@ -126,7 +126,7 @@ const VOTERS: &[Route] = &[
 
 const TRASH: &[Route] = &[
     Route::new("TrashList", "trash/list"),
-    Route::new("TrashRestore", "trash/restore").event(
+    Route::new("TrashRestore", "trash/restore").withdraws_groups().event(
         "trash restore",
         detail!(|it: pb::TrashRestoreRequest| format!("{}/{} replace={}", it.kind, it.name, it.replace)),
     ),
@@ -147,16 +147,19 @@ const APPLICATIONS: &[Route] = &[
     Route::new("ApplicationSet", "app/set")
         .event("app set", detail!(|it: pb::ApplicationSetRequest| quota(it))),
     Route::new("ApplicationGrant", "app/grant")
+        .withdraws_rights()
         .write()
         .event("app grant", detail!(|it: pb::ApplicationGrantRequest| grant(&it.name, it.grant.as_ref()))),
     Route::new("ApplicationRevoke", "app/revoke")
+        .withdraws_rights()
         .write()
         .event("app revoke", detail!(|it: pb::ApplicationRevokeRequest| grant(&it.name, it.grant.as_ref()))),
-    Route::new("ApplicationRotate", "app/rotate").event(
+    Route::new("ApplicationRotate", "app/rotate").withdraws_rights().event(
         "app rotate",
         detail!(|it: pb::ApplicationRotateRequest| format!("{} finish={}", it.name, it.finish)),
     ),
     Route::new("ApplicationDelete", "app/delete")
+        .withdraws_rights()
         .event("app delete", detail!(|it: pb::ApplicationDeleteRequest, cluster| deleted(&it.name, cluster))),
     Route::new("ApplicationSave", ""),
     Route::new("ApplicationRestore", "")

@@ -291,6 +291,7 @@ impl Fnv {
         self.unless_default(directory.sharding());
         directory.pins().iter().for_each(|id| self.number(i64::from(*id)));
         self.unless_default(directory.balancing());
+        self.unless_default(directory.outdated());
         self.unless_default(&directory.administration());
         self.unless_default(directory.trash());
         self.unless_default(directory.erasure());

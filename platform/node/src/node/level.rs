@@ -6,8 +6,6 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use quorate_protocol::Levels;
-
 #[derive(Debug)]
 pub struct Level(AtomicU32);
 
@@ -22,12 +20,5 @@ impl Level {
 
     pub fn raise(&self, level: u32) {
         self.0.fetch_max(level, Ordering::Relaxed);
-    }
-
-    /// Returns the levels that this member announces in a hello, the first frame of a peer connection.
-    /// Returns `None` while the cluster is at level 3, because releases of that level refuse a hello that
-    /// contains levels.
-    pub fn greeting(&self) -> Option<Levels> {
-        (self.get() > Levels::UNSAID.max).then_some(Levels::OWN)
     }
 }

@@ -23,6 +23,7 @@
 
 #[doc(hidden)]
 pub mod any_group;
+mod barred;
 pub mod images;
 pub mod link;
 mod liveness;

@@ -130,7 +130,7 @@ impl ClusterView {
     }
 
     /// Returns the voters that could take over from this leader at once. A quiescent group has them, too.
-    pub(crate) fn current_followers(&self) -> Vec<NodeId> {
+    pub fn current_followers(&self) -> Vec<NodeId> {
         let known = self.known.read();
         let lagging = ReplicaReport::lagging(&known.progress, known.base, known.last.index);
         let followers = known.progress.iter().map(|peer| peer.node).filter(|it| known.in_force.is_voter(*it));
@@ -231,7 +231,7 @@ impl ClusterView {
     }
 
     /// Returns true if the peer's replica has sent a message since the connection last opened or closed.
-    pub fn has_heard(&self, peer: NodeId) -> bool {
+    fn has_heard(&self, peer: NodeId) -> bool {
         self.known.read().heard.contains(&peer)
     }
 

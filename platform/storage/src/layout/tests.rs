@@ -233,6 +233,16 @@ proptest! {
 }
 
 #[test]
+fn outdated_members_are_stored() {
+    let mut directory = Directory::default();
+    directory.change(&DirectoryChange::Outdated { members: vec![2], index: 9 }, &[]).expect("a valid change");
+    let meta = Meta { directory: Some(directory.into()), ..Meta::default() };
+    let bytes = encode_meta(&meta);
+    assert!(bytes.ends_with(&[60, 1, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0]));
+    assert_eq!(decode_meta(bytes), Ok(meta));
+}
+
+#[test]
 fn observers_are_stored() {
     let members = Members::founding([1, 2].map(|id| Member { id, ..Member::default() }));
     let voting = Voting { policy: VoterPolicy::Five, observers: [2].into() };

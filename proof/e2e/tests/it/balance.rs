@@ -45,6 +45,38 @@ mod long {
     use super::*;
     use crate::files::store::{BLOCK_BYTES, BUCKET, Objects, Store};
 
+    /// A group takes no writes during a handover, so one to a replica that waits for its snapshot stops it.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn no_leadership_goes_to_a_member_that_is_catching_up() {
+        let setup = setup(3).flag("--snapshot-rate-bytes=500000").flag("--snapshot-count=5");
+        let mut cluster = Cluster::start(setup);
+        let names = ["a", "b", "c"];
+        names.into_iter().for_each(|name| _ = cluster.ok(0, &["keyspace", "create", name]));
+        cluster.stop(2);
+        for (name, number) in names.into_iter().flat_map(|name| (0..30).map(move |number| (name, number))) {
+            let put = quorate_harness::raw::put(number.to_string(), vec![number; 100_000]);
+            let keyspace = cluster.raw(0).with_keyspace(name);
+            wait_until!(keyspace.call(put.clone()).await.is_ok(), TIMEOUT, "{name} takes no writes");
+        }
+        // The logs are cut after the next checkpoints.
+        sleep(Duration::from_secs(18));
+        let handovers = |cluster: &Cluster| {
+            (0..2)
+                .map(|at| cluster.log(at).matches("the leadership goes to member m2").count())
+                .sum::<usize>()
+        };
+        let before = handovers(&cluster);
+        cluster.restart(2);
+        for name in names {
+            let read =
+                || cluster.run(&[2], &["get", "29", "--keys-only", "--keyspace", name]).status.success();
+            wait_until!(read(), 3 * TIMEOUT, "{name} does not catch up");
+        }
+        wait_until!(handovers(&cluster) > before, TIMEOUT, "it leads nothing");
+        assert!(cluster.log(2).contains("receiving a snapshot"));
+        assert_eq!(handovers(&cluster), before + 1);
+    }
+
     /// Counts the moves of volumes that any leader has logged.
     fn volume_moves(cluster: &Cluster, to: &str) -> usize {
         let logs =

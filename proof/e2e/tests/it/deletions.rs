@@ -101,7 +101,8 @@ fn a_deletion_that_has_waited_spares_a_new_keyspace_of_the_same_name() {
         // later, so that it is still waiting when the keyspace is created again.
         std::thread::sleep(Duration::from_secs(1));
         scope.spawn(delete);
-        assert!(first.join().expect("it has run").status.success());
+        let said = first.join().expect("it has run").stderr;
+        assert!(String::from_utf8_lossy(&said).contains("the change is made, but is not yet in effect"));
         cluster.ok(0, &["keyspace", "create", "k", "--command-timeout=30s"]);
     });
     cluster.ok(0, &["keyspace", "show", "k"]);

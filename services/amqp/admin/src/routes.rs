@@ -20,8 +20,10 @@ const QUEUES: &[Route] = &[
     ),
     Route::new("VirtualHostList", "vhost/list").need(Need::User),
     Route::new("VirtualHostSet", "vhost/set")
+        .withdraws_groups()
         .event("vhost set", detail!(|it: pb::VirtualHostSetRequest| with_settings(&it.name, it.settings))),
     Route::new("VirtualHostDelete", "vhost/delete")
+        .withdraws_groups()
         .event("vhost delete", detail!(|it: pb::VirtualHostDeleteRequest| it.name.clone())),
     Route::new("VirtualHostSave", "vhost/save"),
     Route::new("VirtualHostRestore", "").late_outcome().event("vhost restore", detail!()),

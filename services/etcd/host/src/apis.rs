@@ -79,7 +79,7 @@ const MAINTENANCE: &[Route] = &[
 ];
 
 const AUTH: &[Route] = &[
-    Route::new("AuthEnable", "auth/enable").event("auth enable", detail!()),
+    Route::new("AuthEnable", "auth/enable").withdraws_rights().event("auth enable", detail!()),
     Route::new("AuthDisable", "auth/disable").event("auth disable", detail!()),
     Route::new("AuthStatus", "auth/status"),
     Route::new("Authenticate", "auth/authenticate"),
@@ -88,14 +88,16 @@ const AUTH: &[Route] = &[
     Route::new("UserGet", "auth/user/get"),
     Route::new("UserList", "auth/user/list"),
     Route::new("UserDelete", "auth/user/delete")
+        .withdraws_rights()
         .event("user delete", detail!(|it: etcd::AuthUserDeleteRequest| it.name.clone())),
     Route::new("UserChangePassword", "auth/user/changepw")
+        .withdraws_rights()
         .event("user passwd", detail!(|it: etcd::AuthUserChangePasswordRequest| it.name.clone())),
     Route::new("UserGrantRole", "auth/user/grant").event(
         "user grant-role",
         detail!(|it: etcd::AuthUserGrantRoleRequest| format!("{} {}", it.user, it.role)),
     ),
-    Route::new("UserRevokeRole", "auth/user/revoke").event(
+    Route::new("UserRevokeRole", "auth/user/revoke").withdraws_rights().event(
         "user revoke-role",
         detail!(|it: etcd::AuthUserRevokeRoleRequest| format!("{} {}", it.name, it.role)),
     ),
@@ -104,10 +106,12 @@ const AUTH: &[Route] = &[
     Route::new("RoleGet", "auth/role/get"),
     Route::new("RoleList", "auth/role/list"),
     Route::new("RoleDelete", "auth/role/delete")
+        .withdraws_rights()
         .event("role delete", detail!(|it: etcd::AuthRoleDeleteRequest| it.role.clone())),
     Route::new("RoleGrantPermission", "auth/role/grant")
+        .withdraws_rights()
         .event("role grant-permission", detail!(|it: etcd::AuthRoleGrantPermissionRequest| permission(it))),
-    Route::new("RoleRevokePermission", "auth/role/revoke").event(
+    Route::new("RoleRevokePermission", "auth/role/revoke").withdraws_rights().event(
         "role revoke-permission",
         detail!(|it: etcd::AuthRoleRevokePermissionRequest| range(&it.role, &it.key, &it.range_end)),
     ),
@@ -125,7 +129,7 @@ const ELECTION: &[Route] = &[
 
 const ACCESS: &[Route] = &[
     Route::new("KeyspaceAccessGet", "keyspace/access/get"),
-    Route::new("KeyspaceAccessSet", "keyspace/access/set").event(
+    Route::new("KeyspaceAccessSet", "keyspace/access/set").withdraws_rights().event(
         "auth keyspaces",
         detail!(|it: pb::KeyspaceAccessSetRequest| String::from(if it.closed { "closed" } else { "open" })),
     ),
@@ -136,8 +140,10 @@ const KEYSPACES: &[Route] = &[
         .event("keyspace create", detail!(|it: pb::KeyspaceCreateRequest| keyspace(&it.name, it.settings))),
     Route::new("KeyspaceList", "keyspace/list"),
     Route::new("KeyspaceSet", "keyspace/set")
+        .withdraws_groups()
         .event("keyspace set", detail!(|it: pb::KeyspaceSetRequest| keyspace(&it.name, it.settings))),
     Route::new("KeyspaceDelete", "keyspace/delete")
+        .withdraws_groups()
         .event("keyspace delete", detail!(|it: pb::KeyspaceDeleteRequest| it.name.clone())),
     Route::new("KeyspaceMove", "keyspace/move").event(
         "keyspace move",

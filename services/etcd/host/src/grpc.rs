@@ -43,6 +43,7 @@ use axum::extract::Request;
 use futures_util::FutureExt;
 use quorate_admin::Api;
 use quorate_admin::audit::audited;
+use quorate_admin::withdrawal::enforced;
 use quorate_api::limits::max_receive_bytes;
 use quorate_api::proto::health::health_server;
 use quorate_api::proto::reflection::server_reflection_server as reflection_server;
@@ -95,15 +96,19 @@ fn dispatcher(
     let service = Arc::new(Service::new(Arc::clone(group)));
     let gate = Arc::new(gate::KeyspaceGate::new(group, backup::is_call(api.name)));
     let own = SERVICES.iter().find(|(name, _)| *name == api.name);
+    // The users of another keyspace are in its own log.
+    let is_default = group.replica.is_first();
     move |call| {
         let Some(route) = api.routes.iter().find(|route| route.method == call.method()) else {
             return call.unknown();
         };
-        audited(&cluster, route, call, |call| match (api.dispatch, own) {
+        let handle = |call| match (api.dispatch, own) {
             (Some(dispatch), _) => dispatch(quorate_admin::Service::new(Arc::clone(&gate) as _, route), call),
             (None, Some((_, dispatch))) => dispatch(Arc::clone(&service), call),
             (None, None) => call.unknown(),
-        })
+        };
+        let serve = |call| audited(&cluster, route, call, handle);
+        if is_default { enforced(&cluster, route, call, serve) } else { serve(call) }
     }
 }
 

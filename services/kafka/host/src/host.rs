@@ -156,8 +156,18 @@ impl Users for MemberHost {
     }
 
     fn change(&self, change: AuthChange) -> Task<'_, Option<Result<(), quorate_kv::Error>>> {
+        let may_withdraw = !matches!(change, AuthChange::UserAddVerifiers { .. });
         let command = quorate_kv::Command::Auth(Box::new(change));
-        Box::pin(async move { Some(self.cluster.upgrade()?.propose(&command).await.ok()?.outcome.map(drop)) })
+        Box::pin(async move {
+            let cluster = self.cluster.upgrade()?;
+            let outcome = cluster.propose(&command).await.ok()?.outcome.map(drop);
+            if may_withdraw && outcome.is_ok() {
+                let directory = cluster.directory();
+                let enforced = cluster.enforce(directory.iter().collect()).await;
+                enforced.inspect_err(|error| tracing::warn!("{error}")).ok()?;
+            }
+            Some(outcome)
+        })
     }
 
     fn tenants(&self) -> Option<Arc<quorate_budget::Tenants>> {

@@ -20,11 +20,12 @@ const CACHES: &[Route] = &[
         .write()
         .event("cache create", detail!(|it: pb::CacheCreateRequest| cache(&it.name, it.settings))),
     Route::new("CacheList", "cache/list"),
-    Route::new("CacheSet", "cache/set").event(
+    Route::new("CacheSet", "cache/set").withdraws_groups().event(
         "cache set",
         detail!(|it: pb::CacheSetRequest, cluster| cache(&name_of(cluster, it.id), it.settings)),
     ),
     Route::new("CacheDelete", "cache/delete")
+        .withdraws_groups()
         .event("cache delete", detail!(|it: pb::CacheDeleteRequest, cluster| name_of(cluster, it.id))),
     Route::new("CacheExecute", "cache/execute")
         .write()

@@ -239,12 +239,15 @@ impl Keys {
         self.change(&key.id, put).await.map(|()| key)
     }
 
+    /// Deletes a key, and waits until no member's cache has it.
     pub async fn delete(&self, id: &str) -> Result<(), KeyError> {
         if self.is_root(id) {
             return Err(KeyError::Invalid("this is the root key: remove it from the configuration".into()));
         }
         let delete = Delete { key: id.into(), version: None, condition: Condition::Exists };
-        self.change(id, Operation::Delete(delete)).await
+        self.change(id, Operation::Delete(delete)).await?;
+        tokio::time::sleep(crate::cache::LIFETIME).await;
+        Ok(())
     }
 
     async fn change(&self, id: &str, operation: Operation) -> Result<(), KeyError> {

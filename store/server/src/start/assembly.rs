@@ -30,6 +30,7 @@ use quorate_node::Cluster;
 use quorate_node::cluster::{Hosted, NewReplica};
 use quorate_node::descriptors::{Descriptors, raise_file_limit};
 use quorate_node::identity::Identity;
+use quorate_node::known_disks::KnownDisks;
 use quorate_node::level::Level;
 use quorate_node::log::{LogWriter, prepare_segments};
 use quorate_node::log_input::LogInput;
@@ -159,11 +160,10 @@ fn context(
     peer_tls: PeerTls,
     runtime: &Handle,
 ) -> Result<(Arc<NodeContext>, Inputs), StartError> {
-    let (cluster, member) = (identity.cluster, NodeId(identity.member));
-    let local =
-        Local { protocol, cluster, node: member, incarnation: incarnation(), level: Arc::clone(&level) };
     let ((log, log_inputs), (manager, manager_inputs)) = (mailbox(), mailbox());
     let (reasons, stop_reasons) = unbounded();
+    let stop_signal = Arc::new(StopSignal::new(reasons));
+    let local = local(&config, protocol, identity, &level, &stop_signal)?;
     let known_groups = Arc::default();
     let descriptors = Descriptors::of_process(&config);
     let memory = Memory::new(config.request_memory_bytes());
@@ -192,7 +192,7 @@ fn context(
         workers: Workers::default(),
         events: Default::default(),
         tenants: Arc::default(),
-        stop_signal: StopSignal::new(reasons),
+        stop_signal,
         readiness: Readiness::default(),
         shutdown: Arc::default(),
         descriptors,
@@ -203,6 +203,27 @@ fn context(
         started: Instant::now(),
     });
     Ok((node, Inputs { log: log_inputs, manager: manager_inputs, stop_reasons }))
+}
+
+/// Returns what this member tells its peers about itself.
+fn local(
+    config: &Config,
+    protocol: &'static str,
+    identity: Identity,
+    level: &Arc<Level>,
+    stop_signal: &Arc<StopSignal>,
+) -> Result<Local, StartError> {
+    let disks =
+        KnownDisks::open(&config.data_dir, identity).map_err(io("cannot read the disk's identity"))?;
+    Ok(Local {
+        protocol,
+        cluster: identity.cluster,
+        node: NodeId(identity.member),
+        incarnation: incarnation(),
+        level: Arc::clone(level),
+        disks: Arc::new(disks),
+        stop_signal: Arc::clone(stop_signal),
+    })
 }
 
 /// Opens the data directory and the folder of the blocks, which must belong together.

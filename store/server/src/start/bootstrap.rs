@@ -14,11 +14,8 @@
 //!
 //! Every request to another member has a timeout. If a request fails, nothing has changed on disk.
 //!
-//! An initial member that has lost its data directory and reaches no other member does start afresh, as in
-//! etcd (`docs/operate/README.md`). Preventing that would need consensus on which members have already run.
-//! Initial members start at different times, so each would need a separate consensus decision. The acceptors
-//! of these decisions would need durable state before the log exists. They would also have to stay available
-//! for as long as a member may come back.
+//! An initial member that has lost its data directory and reaches no other member does start afresh, but with
+//! a new [disk](quorate_wire::disks). The first peer that knows the former one refuses it, and it stops.
 //!
 //! Source: etcd 3.5, `server/etcdserver/bootstrap.go` and `ValidateClusterAndAssignIDs` in
 //! `membership/cluster.go`.
@@ -35,6 +32,7 @@ use super::leftovers::exists;
 use super::tls;
 use quorate_config::{ClusterState, Config, Url, same_urls};
 use quorate_node::identity::{Identity, InitialCluster};
+use quorate_node::known_disks::KnownDisks;
 use quorate_node::peers::question;
 use quorate_node::peers::stream::PeerTls;
 
@@ -67,6 +65,7 @@ pub enum Bootstrap {
 /// Fails if the flags do not fit the cluster, or if the other members must be asked and none answers.
 pub fn bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartError> {
     match identity_in(&config.data_dir, protocol) {
+        Ok(Some(_)) if config.replace_lost_disk && KnownDisks::is_lost(&config.data_dir) => {}
         Ok(Some(identity)) => return Ok(Bootstrap::Restart(identity)),
         Ok(None) => {}
         // With `--replace-lost-disk`, a damaged log counts as a lost disk.

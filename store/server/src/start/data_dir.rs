@@ -5,6 +5,7 @@
 //! | `wal/` | the log of all groups, or a symbolic link to `--wal-dir` |
 //! | `state/` | the state of the first group |
 //! | `state-<id>/` | the state of any other group |
+//! | `disks` | the identity of this disk, and those of the other members' disks |
 //! | `founder` | exists if the member has founded a cluster that is large enough for observers |
 //! | `removed` | exists once the member knows that it has been removed from the cluster |
 //! | `files-label`, `files-label-ID` | copies of the labels that identify the member's folders of blocks |
@@ -56,6 +57,7 @@ use quorate_node::disk_limits::MAX_PINNED_SEGMENTS;
 use quorate_node::founder;
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::identity::{Identity, InitialCluster, InitialMember};
+use quorate_node::known_disks::KnownDisks;
 use quorate_node::peers::registry::PeerAddresses;
 use quorate_node::peers::registry::roster_addresses;
 use quorate_node::replica::{Replica, StateFiles};
@@ -275,6 +277,8 @@ impl DataDir<'_> {
         state: State<Store>,
         peers: PeerAddresses,
     ) -> Result<Opened, StartError> {
+        KnownDisks::create(&self.config.data_dir, identity)
+            .map_err(io("cannot record the disk's identity"))?;
         let (wal, mut recovered) = self.log(identity, &BTreeMap::new(), false)?;
         let recovered = recovered.remove(&FIRST_GROUP).unwrap_or_default();
         let groups = vec![self.opened(FIRST_GROUP, state, recovered, peers)];

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use quorate_group::cluster::{self as placement, Action, Balancer, Origin, Replicas, Stored};
+use quorate_group::cluster::{self as placement, Action, Balancer, Handovers, Origin, Replicas, Stored};
 use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, GroupKind};
 use quorate_protocol::{Index, NodeId, Recovered};
 
@@ -21,7 +21,7 @@ use super::data_dir::{self, OpenedGroup};
 use super::decisions::Decisions;
 use super::error::StartError;
 use super::groups::{RunningGroup, RunningGroups, StartGroup, quarantine_failed};
-use super::leaders::{is_unfit_to_lead, substitutes};
+use super::leaders::{can_take_over, hand_over, has_left, is_unfit_to_lead, substitutes};
 use super::measurement::Measurement;
 use super::unread::{Removal, Unread};
 use super::waiting::Waiting;
@@ -52,6 +52,7 @@ pub struct ReplicaManager {
     start_group: StartGroup,
     replicas: Replicas,
     balancer: Balancer,
+    handovers: Handovers,
     measurement: Measurement,
     decisions: Decisions,
     /// The caches that this member leads, each with the consensus round of that leadership and the time at
@@ -94,6 +95,7 @@ impl ReplicaManager {
                 stored.chain(promises.keys().map(|id| (*id, Stored::Promises))),
             ),
             balancer: Balancer::measuring(placement::Timing::default()),
+            handovers: Handovers::default(),
             measurement: Measurement::default(),
             decisions: Decisions::default(),
             led_caches: BTreeMap::new(),
@@ -163,11 +165,15 @@ impl ReplicaManager {
     fn follow(&mut self) -> Result<(), StartError> {
         let (cluster, own) = (Arc::clone(&self.cluster), self.cluster.member());
         let Some(meta) = cluster.read_meta(Clone::clone) else { return Ok(()) };
-        let Some(directory) = meta.directory else { return Ok(()) };
+        let Some(directory) = meta.directory else {
+            cluster.set_followed(&Directory::default(), meta.applied_index);
+            return Ok(());
+        };
         let before = std::mem::replace(&mut self.directory, Arc::clone(&directory));
         cluster.node.peers.fence(directory.recovery().lost.iter().copied().map(NodeId));
         let services = cluster.services();
         services.iter().for_each(|service| service.before_replicas_change(&directory));
+        cluster.set_followed(&directory, meta.applied_index);
         let names: BTreeMap<GroupId, _> =
             directory.iter().map(|(name, entry)| (entry.id, (name, entry))).collect();
         let renamed = names.iter().filter(|(id, _)| before.is_trashed(**id) != directory.is_trashed(**id));
@@ -424,11 +430,11 @@ impl ReplicaManager {
             self.balancer.set_space(space, now);
         }
         let here = Arc::clone(&self.cluster);
-        // A group takes no writes during a transfer, which lasts an election timeout if the new leader is
-        // still reading its state. A replica that has sent a message has finished reading.
-        let can_lead = |id, peer| {
-            here.can_lead(peer, id) && here.first.other(id).is_some_and(|it| it.view.has_heard(peer))
-        };
+        let mut handovers = std::mem::take(&mut self.handovers);
+        handovers.forget(|id| has_left(&here, id));
+        let election_ticks = here.node.config.election_timeout_ms / TICK.as_millis() as u64;
+        let can_lead =
+            |id, peer| handovers.can_begin(id, now, election_ticks) && can_take_over(&here, peer, id);
         let moves = self.in_cluster(|cluster, balancer| {
             let has_witnesses = cluster.directory.caches().settings.values().any(|cache| cache.copies != 0);
             let leaders = if has_witnesses { balancer.leaders(cluster) } else { BTreeMap::new() };
@@ -449,14 +455,10 @@ impl ReplicaManager {
             self.propose(change);
         }
         for (id, to) in moves.leaderships {
-            let Some(replica) = self.cluster.first.other(id) else { continue };
-            tracing::info!(
-                group = self.cluster.node.groups.name_of(id),
-                "the leadership goes to member {}",
-                self.cluster.node.peers.name_of(to)
-            );
-            self.cluster.transfer_leadership(&replica, to);
+            handovers.begin(id, now);
+            hand_over(&here, id, to);
         }
+        self.handovers = handovers;
         TICK * moves.wait_ticks as u32
     }
 

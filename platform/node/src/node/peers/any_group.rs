@@ -1,6 +1,7 @@
 //! Builds [`Peers`] for tests and the fuzzer, with a stub group that accepts every message.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +13,10 @@ use super::registry::{Local, Peers};
 use super::stream::PeerTls;
 use crate::node::descriptors::Slots;
 use crate::node::groups::{FIRST_GROUP, GroupHandle, Groups};
+use crate::node::identity::Identity;
+use crate::node::known_disks::KnownDisks;
 use crate::node::level::Level;
+use crate::node::stop_signal::StopSignal;
 
 const NODE: NodeId = NodeId(1);
 const MEMBER: NodeId = NodeId(2);
@@ -62,14 +66,9 @@ impl GroupHandle for AnyGroup {
 /// Creates `Peers` with an `AnyGroup` as the only group, and a limit of `max_connections` connections.
 pub fn peers(max_connections: usize) -> Arc<Peers> {
     let groups = Arc::new(Groups::default());
-    groups.register(FIRST_GROUP, Arc::new(AnyGroup(tempfile::tempdir().expect("a directory"))));
-    let local = Local {
-        protocol: "raft",
-        cluster: CLUSTER,
-        node: NODE,
-        incarnation: 1,
-        level: Arc::new(Level::new(3)),
-    };
+    let folder = tempfile::tempdir().expect("a directory");
+    let local = local(folder.path(), CLUSTER, NODE);
+    groups.register(FIRST_GROUP, Arc::new(AnyGroup(folder)));
     Arc::new(Peers::new(
         local,
         groups,
@@ -84,4 +83,18 @@ pub fn peers(max_connections: usize) -> Arc<Peers> {
 pub fn hello(is_member: bool) -> Hello {
     let hello = Hello::stranger("raft", 1);
     if is_member { Hello { cluster: CLUSTER, from: MEMBER, to: NODE, ..hello } } else { hello }
+}
+
+/// Returns the identity of a member that runs Raft at the lowest level.
+pub fn local(data_dir: &Path, cluster: u64, node: NodeId) -> Local {
+    let disks = KnownDisks::open(data_dir, Identity { cluster, member: node.0 }).expect("no file");
+    Local {
+        protocol: "raft",
+        cluster,
+        node,
+        incarnation: 1,
+        level: Arc::new(Level::new(3)),
+        disks: Arc::new(disks),
+        stop_signal: Arc::new(StopSignal::new(crossbeam_channel::unbounded().0)),
+    }
 }

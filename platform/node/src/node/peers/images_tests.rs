@@ -10,8 +10,6 @@ use quorate_wire::Hello;
 use super::*;
 use crate::node::descriptors::Slots;
 use crate::node::groups::FIRST_GROUP;
-use crate::node::level::Level;
-use crate::node::peers::registry::Local;
 use crate::node::peers::socket::read_hello;
 use crate::node::peers::stream::PeerTls;
 
@@ -50,21 +48,11 @@ fn send(
         let mut socket = PeerTls::default().accept(socket, Duration::ZERO).expect("no TLS");
         let theirs = read_hello(&mut socket).expect("a hello");
         socket.set_read_timeout(None).expect("no limit");
-        let (protocol, cluster, incarnation) = (theirs.protocol, theirs.cluster, 1);
-        let hello = Hello {
-            levels: None,
-            protocol,
-            cluster,
-            from: RECEIVER,
-            to: theirs.from,
-            incarnation,
-            removed: false,
-        };
+        let hello = Hello { from: RECEIVER, to: theirs.from, ..theirs };
         write_all(&mut socket, &hello.to_frame()).expect("a hello is sent");
         receive(socket.into_parts().0).unwrap_or(0)
     });
-    let local =
-        Local { protocol: "raft", cluster: 7, node: SENDER, incarnation: 1, level: Arc::new(Level::new(3)) };
+    let local = crate::node::peers::any_group::local(directory.path(), 7, SENDER);
     let peers = Peers::new(
         local,
         Arc::default(),

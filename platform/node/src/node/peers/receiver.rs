@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Decode, Malformed, Reader};
-use quorate_protocol::{Levels, NodeId};
 use quorate_storage::{Image, ImageWriter};
 use quorate_wire::{FrameDecoder, Hello, HelloError, Packet, PeerRequest, PeerResponse, SnapshotChunk};
 
@@ -107,15 +107,21 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     let mut connection = InboundConnection { peers, from, incoming: None, staged: None };
     let link = || peers.link(from);
     let end = for_each_packet(&mut socket, FrameDecoder::default(), link, |packet, socket| match packet {
-        Packet::Tunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Relay)),
-        Packet::FileTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Rpc)),
-        Packet::SessionTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Sessions)),
-        Packet::StreamTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Streams)),
+        // The peer finds the connection closed, and reports that.
+        Packet::Tunnel | Packet::FileTunnel | Packet::SessionTunnel | Packet::StreamTunnel
+            if peers.barred.has(from) =>
+        {
+            Ok(ControlFlow::Break(None))
+        }
+        Packet::Tunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Some(Purpose::Relay))),
+        Packet::FileTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Some(Purpose::Rpc))),
+        Packet::SessionTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Some(Purpose::Sessions))),
+        Packet::StreamTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Some(Purpose::Streams))),
         packet => connection.take(packet, socket).map(ControlFlow::Continue),
     })?;
     match end {
-        ControlFlow::Break(purpose) => peers.take_tunnel(purpose, socket.into_tunnel()?),
-        ControlFlow::Continue(()) => Ok(()),
+        ControlFlow::Break(Some(purpose)) => peers.take_tunnel(purpose, socket.into_tunnel()?),
+        ControlFlow::Break(None) | ControlFlow::Continue(()) => Ok(()),
     }
 }
 
@@ -141,8 +147,8 @@ fn for_each_packet(
     socket: &mut Stream,
     mut decoder: FrameDecoder,
     link: impl Fn() -> Option<Arc<Link>>,
-    mut take: impl FnMut(Packet, &mut Stream) -> io::Result<ControlFlow<Purpose>>,
-) -> io::Result<ControlFlow<Purpose>> {
+    mut take: impl FnMut(Packet, &mut Stream) -> io::Result<ControlFlow<Option<Purpose>>>,
+) -> io::Result<ControlFlow<Option<Purpose>>> {
     let mut chunk = vec![0; READ_BYTES];
     let mut handling: Option<Handling> = None;
     loop {
@@ -182,28 +188,14 @@ fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>>
     let local = &peers.local;
     let theirs = read_hello(socket)?;
     let accepted = theirs.is_stranger() || theirs.cluster != local.cluster || peers.accepts(theirs.from);
-    let hello = Hello {
-        levels: local.level.greeting().or(theirs.levels.map(|_| Levels::OWN)),
-        protocol: local.protocol.to_owned(),
-        cluster: local.cluster,
-        from: local.node,
-        to: theirs.from,
-        incarnation: local.incarnation,
-        removed: !accepted,
-    };
+    let hello = Hello { removed: !accepted, ..local.hello(theirs.from, theirs.levels.is_some()) };
     // Send this member's `Hello` even if the peer will be refused, so that the peer can report the reason
     // too.
     write_all(socket, &hello.to_frame())?;
-    let expected = quorate_wire::Local {
-        protocol: local.protocol,
-        cluster: local.cluster,
-        node: local.node,
-        dialled: None,
-    };
     if let Some(issuer) = socket.issuing_member().map(NodeId).filter(|issuer| !peers.accepts(*issuer)) {
         return Err(removed(peers, issuer));
     }
-    match theirs.check(&expected) {
+    match local.check(&theirs, None) {
         Ok(()) if accepted => Ok(Some(theirs.from)),
         Ok(()) => Err(removed(peers, theirs.from)),
         Err(HelloError::Stranger) => Ok(None),
@@ -268,6 +260,10 @@ impl InboundConnection<'_> {
 
     fn take(&mut self, packet: Packet, socket: &mut Stream) -> io::Result<()> {
         match packet {
+            Packet::Message { group, .. } if self.peers.barred.is_barred_from(self.from, group) => {
+                self.discard_staged();
+                Ok(())
+            }
             Packet::Message { group, body } => {
                 // Drop the message if this member has no replica of the group, either not yet or no longer.
                 let Some(group) = self.peers.groups.get(group) else { return Ok(()) };
@@ -282,6 +278,9 @@ impl InboundConnection<'_> {
                 if let Ok(PeerRequest::Condition { condition }) = ask {
                     let condition = Reader::whole(condition).map_err(io::Error::other)?;
                     self.peers.detector.write().on_condition(self.from, condition);
+                    return Ok(());
+                }
+                if matches!(ask, Ok(PeerRequest::InGroup { .. })) && self.peers.barred.has(self.from) {
                     return Ok(());
                 }
                 if let Ok(ask) = &ask

@@ -14,19 +14,24 @@ use quorate_budget::RateLimit;
 use quorate_config::Url;
 use quorate_detector::{Detector, Timing};
 use quorate_kv::Member;
-use quorate_protocol::NodeId;
 use quorate_protocol::codec::Encode;
+use quorate_protocol::{Levels, NodeId};
 use quorate_storage::ImageReader;
-use quorate_wire::{FrameError, Packet, PeerRequest, PeerResponse, Roster, encode_message};
+use quorate_wire::{
+    Disks, FrameError, Hello, HelloError, Packet, PeerRequest, PeerResponse, Roster, encode_message,
+};
 use tokio::sync::oneshot;
 
+use super::barred::Barred;
 use super::link::Link;
 use super::names::MemberNames;
 use super::stream::PeerTls;
 use super::tunnel::{Purpose, TakeTunnel, Tunnel};
 use crate::node::descriptors::Slots;
 use crate::node::groups::{FIRST_GROUP, GroupId, Groups};
+use crate::node::known_disks::KnownDisks;
 use crate::node::level::Level;
+use crate::node::stop_signal::StopSignal;
 
 /// The token (request id) of a packet that is not part of a request-response pair: a notification, or a
 /// roster that the peer has not asked for.
@@ -42,6 +47,37 @@ pub struct Local {
     /// A number that increases with every start of this member.
     pub incarnation: u64,
     pub level: Arc<Level>,
+    pub disks: Arc<KnownDisks>,
+    pub stop_signal: Arc<StopSignal>,
+}
+
+impl Local {
+    /// Returns this member's hello. `has_levels` is true if the receiver is known to read the levels in it.
+    pub(super) fn hello(&self, to: NodeId, has_levels: bool) -> Hello {
+        let has_levels = has_levels || !self.disks.is_inherited() || self.level.get() > Levels::UNSAID.max;
+        Hello {
+            levels: has_levels.then_some(Levels::OWN),
+            protocol: self.protocol.to_owned(),
+            cluster: self.cluster,
+            from: self.node,
+            to,
+            incarnation: self.incarnation,
+            removed: false,
+            disks: if has_levels { self.disks.for_hello(to) } else { Disks::default() },
+        }
+    }
+
+    /// Checks a peer's hello. `dialled` is the member that was dialled, if this end has dialled. Stops this
+    /// member if the peer knows it with another disk.
+    pub(super) fn check(&self, theirs: &Hello, dialled: Option<NodeId>) -> Result<(), HelloError> {
+        let Local { protocol, cluster, node, .. } = *self;
+        theirs.check(&quorate_wire::Local { protocol, cluster, node, dialled })?;
+        self.disks.admit(theirs, self.level.get()).inspect_err(|error| {
+            if let HelloError::OwnDisk { .. } = error {
+                self.stop_signal.fail(error.to_string());
+            }
+        })
+    }
 }
 
 /// The addresses at which peers are dialled, as `host:port`.
@@ -103,6 +139,7 @@ pub struct Peers {
     removed: Mutex<BTreeSet<NodeId>>,
     /// The former members that are declared lost. No group gets a link to them.
     pub(super) lost: Mutex<BTreeSet<NodeId>>,
+    pub(super) barred: Barred,
     /// If a peer dials this member's address but expects another member there, this holds the id that the
     /// peer expected; otherwise 0. It is kept so that the mismatch is logged only once.
     pub(super) mistaken_for: AtomicU64,
@@ -151,6 +188,7 @@ impl Peers {
             wanted: Mutex::default(),
             removed: Mutex::default(),
             lost: Mutex::default(),
+            barred: Barred::default(),
             mistaken_for: AtomicU64::new(0),
             threads: Mutex::default(),
             questions: Mutex::default(),
@@ -216,9 +254,10 @@ impl Peers {
         self.links.read().get(&to).cloned()
     }
 
-    /// Sends a consensus message. It is dropped if the peer is not connected or its backlog is full.
+    /// Sends a consensus message. It is dropped if the peer is not connected or barred, or its backlog is full.
     pub fn send_message(self: &Arc<Self>, group: GroupId, to: NodeId, message: GroupMessage) {
         match message.carries_snapshot {
+            _ if self.barred.is_barred_from(to, group) => self.drop_staged_image(group, to),
             true => self.send_image(group, to, message.frame),
             false => self.send(to, message.frame),
         }

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_protocol::NodeId;
-use quorate_wire::{Hello, HelloError};
+use quorate_wire::HelloError;
 
 use super::link::Link;
 use super::registry::{PeerAddresses, Peers, roster_frame};
@@ -201,25 +201,8 @@ fn shake_hands(peers: &Peers, to: NodeId, socket: TcpStream, host: Option<&str>)
     let mut socket = peers.tls.connect(socket, host, TIMEOUT)?;
     socket.socket().set_write_timeout(Some(TIMEOUT))?;
     socket.set_read_timeout(Some(TIMEOUT))?;
-    let local = &peers.local;
-    let hello = Hello {
-        levels: local.level.greeting(),
-        protocol: local.protocol.to_owned(),
-        cluster: local.cluster,
-        from: local.node,
-        to,
-        incarnation: local.incarnation,
-        removed: false,
-    };
-    write_all(&mut socket, &hello.to_frame())?;
-    let theirs = read_hello(&mut socket)?;
-    let expected = quorate_wire::Local {
-        protocol: local.protocol,
-        cluster: local.cluster,
-        node: local.node,
-        dialled: Some(to),
-    };
-    let checked = theirs.check(&expected);
+    write_all(&mut socket, &peers.local.hello(to, false).to_frame())?;
+    let checked = peers.local.check(&read_hello(&mut socket)?, Some(to));
     if let (Err(HelloError::Removed { .. }), Some(group)) = (&checked, peers.groups.first()) {
         group.removed_by_peers();
     }

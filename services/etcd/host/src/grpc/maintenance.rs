@@ -77,7 +77,8 @@ impl Caller<'_> {
         while self.leadership().leader() != Some(target) {
             // Repeat the request: consensus abandons a transfer after an election timeout. Writes pause
             // meanwhile, so none is begun in vain.
-            if peers.is_up(NodeId(target)) {
+            let is_current = self.as_node().replica.view.current_followers().contains(&NodeId(target));
+            if is_current && peers.is_up(NodeId(target)) {
                 self.as_node().replica.orderer().transfer_leadership(NodeId(target));
             }
             self.pause(MOVE_CHECK_INTERVAL).await?;

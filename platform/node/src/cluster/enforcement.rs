@@ -1,0 +1,211 @@
+//! Makes a deletion, or the withdrawal of a right, take effect on all members before its command succeeds.
+//!
+//! 1. The member that has made the change asks every member to confirm that it has applied it, and that its
+//!    services have followed.
+//! 2. Those that do not are recorded as outdated in the directory, and the others confirm that, too. From then
+//!    on they bar the outdated members from all groups but the first.
+//! 3. An outdated member that finds itself in the record has applied the change. Once the requests that it has
+//!    admitted before have expired, it ends its own record.
+//!
+//! Leases would bound how stale a member can be, but every group would then stop with the first one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, levels};
+use quorate_protocol::{NodeId, layout};
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio::time::{sleep, timeout};
+
+use super::{Cluster, NotApplied};
+use crate::node::ManagerInput;
+use crate::node::rpc::Interface;
+
+/// A member must confirm a change within this many of its answer timeouts.
+const CONFIRMATION_TIMEOUTS: u32 = 2;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+struct Confirmations;
+
+/// Asks a member to answer once it has followed the first group's log up to `index`.
+struct Confirm {
+    index: u64,
+}
+
+struct Empty {}
+
+layout!(struct Confirm { index });
+layout!(
+    struct Empty {}
+);
+
+impl Interface for Confirmations {
+    const PREFIX: &'static [u8] = b"\0confirm";
+
+    type Request = Confirm;
+    type Response = Empty;
+    type Error = Empty;
+}
+
+#[derive(Default)]
+pub(super) struct Enforcement {
+    /// The index of the first group's log up to which the services have followed the directory.
+    followed: watch::Sender<u64>,
+    /// While this member is outdated: the index in its record, and the task that ends the record.
+    rejoining: Mutex<Option<(u64, AbortHandle)>>,
+}
+
+/// Why a change that has been made may not be in effect everywhere.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum NotInEffect {
+    #[error("the change is made, but the members have not confirmed it: {0}")]
+    Unconfirmed(#[from] NotApplied),
+    #[error(
+        "the change is made, but is not yet in effect for {groups}, where a majority of the replicas does not answer. \
+         It will be when one of these members returns: {members}. If they are lost, see `quorate recover`"
+    )]
+    Groups { groups: String, members: String },
+}
+
+impl Cluster {
+    /// Waits until all that this member has applied in the first group is in effect in the groups that are
+    /// `concerned`, each with its name in the directory. Does nothing below level 8.
+    ///
+    /// # Errors
+    /// Fails if members that have not confirmed it may be a quorum of such a group, or if they cannot be
+    /// recorded as outdated.
+    pub async fn enforce(
+        self: &Arc<Self>,
+        concerned: Vec<(&str, &DirectoryEntry)>,
+    ) -> Result<(), NotInEffect> {
+        if self.node.level.get() < levels::OUTDATED_MEMBERS {
+            return Ok(());
+        }
+        let outdated = self.confirm_or_bar().await?;
+        let is_open = |(name, entry): &(&str, &DirectoryEntry)| {
+            GroupKind::of(name).has_consensus() && entry.may_commit_among(&outdated)
+        };
+        let open = Vec::from_iter(concerned.into_iter().filter(is_open).map(|(name, _)| name));
+        let groups = match open[..] {
+            [] => return Ok(()),
+            [only] => only.to_owned(),
+            [first, ..] => format!("{first} and {} more groups", open.len() - 1),
+        };
+        let table = self.members();
+        let members = Vec::from_iter(outdated.iter().map(|member| table.name_of(*member))).join(", ");
+        Err(NotInEffect::Groups { groups, members })
+    }
+
+    /// Returns the members that have not confirmed, after all others have barred them.
+    async fn confirm_or_bar(self: &Arc<Self>) -> Result<Vec<u64>, NotApplied> {
+        let index = self.applied_index();
+        let before = self.directory();
+        let mut asked = Vec::from_iter(self.members().iter().filter(|it| it.is_started()).map(|it| it.id));
+        let mut outdated = Vec::new();
+        loop {
+            let members = self.unconfirmed(&asked).await;
+            if members.is_empty() {
+                break;
+            }
+            asked.retain(|member| !members.contains(member));
+            outdated.extend(&members);
+            self.propose(&Command::Keyspace(DirectoryChange::Outdated { members, index })).await?;
+        }
+        if outdated.iter().any(|member| !before.outdated().contains_key(member)) {
+            // Until then it may have a leader's lease, or tunnels to the others.
+            sleep(Duration::from_millis(self.node.config.election_timeout_ms)).await;
+        }
+        Ok(outdated)
+    }
+
+    fn applied_index(&self) -> u64 {
+        let stored = self.read_meta(|meta| meta.applied_index).unwrap_or_default();
+        stored.max(self.first.applied.load(Ordering::SeqCst))
+    }
+
+    /// Returns those of `members` that do not confirm in time all that this member has applied.
+    async fn unconfirmed(self: &Arc<Self>, members: &[u64]) -> Vec<u64> {
+        let index = self.applied_index();
+        let ask = |member: u64| {
+            // `Rpc::call` must not be cancelled, so it runs in a task that outlives the timeout.
+            let answer = self.node.runtime.spawn(Arc::clone(self).ask_to_confirm(member, index));
+            async move {
+                let answer = timeout(self.confirmation_timeout(), answer).await;
+                (!matches!(answer, Ok(Ok(true)))).then_some(member)
+            }
+        };
+        join_all(members.iter().copied().map(ask)).await.into_iter().flatten().collect()
+    }
+
+    fn confirmation_timeout(&self) -> Duration {
+        self.node.answer_timeout() * CONFIRMATION_TIMEOUTS
+    }
+
+    async fn ask_to_confirm(self: Arc<Self>, member: u64, index: u64) -> bool {
+        if member == self.member() {
+            return self.follow_up_to(index).await;
+        }
+        self.node.peers.is_responsive(NodeId(member))
+            && matches!(self.rpc.call::<Confirmations>(member, &Confirm { index }).await, Ok(Ok(_)))
+    }
+
+    /// Returns true once this member's services have followed the directory up to `index`.
+    async fn follow_up_to(&self, index: u64) -> bool {
+        let followed = async {
+            // The read makes the leader send its commit index at once.
+            if self.applied_index() < index && self.first.confirm_read().await.is_err() {
+                return false;
+            }
+            self.node.manager.send(ManagerInput::Directory);
+            self.enforcement.followed.subscribe().wait_for(|followed| *followed >= index).await.is_ok()
+        };
+        timeout(self.confirmation_timeout(), followed).await.unwrap_or(false)
+    }
+
+    pub(super) fn serve_confirmations(self: &Arc<Self>) {
+        let cluster = Arc::clone(self);
+        self.rpc.serve::<Confirmations, _>(&self.node.runtime, move |Confirm { index }| {
+            let cluster = Arc::clone(&cluster);
+            async move { if cluster.follow_up_to(index).await { Ok(Empty {}) } else { Err(Empty {}) } }
+        });
+    }
+
+    /// Bars the outdated members, and confirms the first group's log up to `applied`. Call it once the services
+    /// have followed `directory`, which is the one at that index.
+    pub fn set_followed(self: &Arc<Self>, directory: &Directory, applied: u64) {
+        let own = self.member();
+        let others = directory.outdated().keys().filter(|member| **member != own);
+        self.node.peers.set_barred(&BTreeSet::from_iter(others.copied().map(NodeId)));
+        self.enforcement.followed.send_replace(applied);
+
+        let needed = directory.outdated().get(&own).copied();
+        let mut rejoining = self.enforcement.rejoining.lock();
+        if rejoining.as_ref().map(|(index, _)| *index) != needed {
+            rejoining.take().inspect(|(_, task)| task.abort());
+            let has_served = self.node.readiness.is_set();
+            let spawn = |index| self.node.runtime.spawn(Arc::clone(self).rejoin(index, has_served));
+            *rejoining = needed.map(|index| (index, spawn(index).abort_handle()));
+        }
+    }
+
+    /// Ends this member's record as outdated. If it has served clients, their requests may still be waiting for a
+    /// leader.
+    async fn rejoin(self: Arc<Self>, index: u64, has_served: bool) {
+        if has_served {
+            tracing::warn!(
+                "this member has missed a change, and rejoins once its waiting requests have expired"
+            );
+            sleep(self.node.request_timeout()).await;
+        }
+        let change = Command::Keyspace(DirectoryChange::UpToDate { member: self.member(), index });
+        while self.propose(&change).await.is_err() && !self.first.is_stopping() {
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Keeps the [disks](quorate_wire::disks) that this member knows, in the file `disks` of its data directory.
+//!
+//! A peer's disk is in the file before any of that peer's messages is read. The file is replaced as a whole. A
+//! data directory without one is from an earlier release.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+use quorate_protocol::codec::{Reader, Writer};
+use quorate_protocol::{NodeId, layout};
+use quorate_wire::{Disk, Disks, Hello, HelloError};
+
+use super::entropy;
+use super::identity::Identity;
+
+const FILE: &str = "disks";
+const NEW_FILE: &str = "disks.new";
+
+#[derive(Debug)]
+struct Record {
+    cluster: u64,
+    member: u64,
+    disks: Disks,
+    /// True once a peer has known this member with another disk.
+    is_refused: bool,
+}
+
+layout!(struct Record { cluster, member, disks, is_refused });
+
+impl Record {
+    fn new(Identity { cluster, member }: Identity, id: u64) -> Self {
+        Record { cluster, member, disks: Disks::new(Disk { member: NodeId(member), id }), is_refused: false }
+    }
+
+    fn read(data_dir: &Path) -> io::Result<Option<Record>> {
+        let bytes = match fs::read(data_dir.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read?,
+        };
+        let is_intact =
+            |(crc, body): &(&[u8; 4], &[u8])| u32::from_le_bytes(**crc) == quorate_crc::crc32c(body);
+        let body = bytes.split_first_chunk().filter(is_intact).map(|(_, body)| body.to_vec());
+        let why = "the file `disks` is damaged: start once with --replace-lost-disk";
+        let record = body.and_then(|body| Reader::whole(body.into()).ok());
+        record.map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))
+    }
+
+    fn write(&self, data_dir: &Path) -> io::Result<()> {
+        let body = Writer::whole(self);
+        let new = data_dir.join(NEW_FILE);
+        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        file.write_all(&[&quorate_crc::crc32c(&body).to_le_bytes(), &body[..]].concat())?;
+        file.sync_all()?;
+        fs::rename(new, data_dir.join(FILE))?;
+        File::open(data_dir)?.sync_all()
+    }
+}
+
+#[derive(Debug)]
+struct Known {
+    record: Record,
+    is_saved: bool,
+}
+
+#[derive(Debug)]
+pub struct KnownDisks {
+    data_dir: PathBuf,
+    is_inherited: bool,
+    known: Mutex<Known>,
+}
+
+impl KnownDisks {
+    /// Gives a data directory a new identity. Call it before the log is created.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written durably.
+    pub fn create(data_dir: &Path, identity: Identity) -> io::Result<()> {
+        Record::new(identity, entropy().max(Disk::INHERITED + 1)).write(data_dir)
+    }
+
+    /// Reads the file, for the member whose log is in the directory.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read, or is damaged.
+    pub fn open(data_dir: &Path, identity: Identity) -> io::Result<Self> {
+        let is_own =
+            |record: &Record| Identity { cluster: record.cluster, member: record.member } == identity;
+        let record = Record::read(data_dir)?.filter(is_own);
+        let record = record.unwrap_or_else(|| Record::new(identity, Disk::INHERITED));
+        Ok(KnownDisks {
+            data_dir: data_dir.to_owned(),
+            is_inherited: record.disks.of(NodeId(identity.member)) == Some(Disk::INHERITED),
+            known: Mutex::new(Known { record, is_saved: true }),
+        })
+    }
+
+    /// Returns true if the data directory counts as a lost disk although it has a log: a peer has refused it, or
+    /// its identity is damaged.
+    pub fn is_lost(data_dir: &Path) -> bool {
+        match Record::read(data_dir) {
+            Ok(record) => record.is_some_and(|record| record.is_refused),
+            Err(error) => error.kind() == io::ErrorKind::InvalidData,
+        }
+    }
+
+    /// Returns true if an earlier release has created this member's log.
+    pub fn is_inherited(&self) -> bool {
+        self.is_inherited
+    }
+
+    pub fn for_hello(&self, to: NodeId) -> Disks {
+        self.known.lock().record.disks.for_hello(to)
+    }
+
+    /// Checks the disks in the hello of a valid peer, and records those that are new.
+    ///
+    /// If the file cannot be written, the next hello tries again. The peer is admitted all the same, since a
+    /// member whose disk is full must reach the new member to which it is drained.
+    ///
+    /// # Errors
+    /// See [`Hello::check_disks`].
+    pub fn admit(&self, hello: &Hello, level: u32) -> Result<(), HelloError> {
+        let Known { record, is_saved } = &mut *self.known.lock();
+        let checked = hello.check_disks(&record.disks, level);
+        let has_changed = match checked {
+            Ok(()) => record.disks.learn(&hello.disks),
+            Err(HelloError::OwnDisk { .. }) => !std::mem::replace(&mut record.is_refused, true),
+            Err(_) => false,
+        };
+        if has_changed || !*is_saved {
+            let written = record.write(&self.data_dir);
+            *is_saved = written
+                .inspect_err(|error| tracing::warn!("cannot record the peers' disks: {error}"))
+                .is_ok();
+        }
+        checked
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN: Identity = Identity { cluster: 7, member: 1 };
+
+    fn hello(disks: &[(u64, u64)]) -> Hello {
+        let mut hello = Hello { from: NodeId(2), to: NodeId(OWN.member), ..Hello::stranger("raft", 1) };
+        for &(member, id) in disks {
+            hello.disks.learn(&Disks::new(Disk { member: NodeId(member), id }));
+        }
+        hello
+    }
+
+    #[test]
+    fn a_peer_is_known_after_a_restart_also_in_the_directory_of_an_earlier_release() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let open = || KnownDisks::open(folder.path(), OWN).expect("readable");
+        assert_eq!(open().admit(&hello(&[(2, 5)]), 7), Ok(()));
+        assert!(open().is_inherited());
+        assert_eq!(open().admit(&hello(&[(2, 6)]), 7), Err(HelloError::PeerDisk(2)));
+        assert!(!KnownDisks::is_lost(folder.path()));
+    }
+
+    #[test]
+    fn a_directory_is_lost_once_it_is_refused_or_its_identity_is_damaged() {
+        let folder = tempfile::tempdir().expect("a folder");
+        KnownDisks::create(folder.path(), OWN).expect("writable");
+        let disks = KnownDisks::open(folder.path(), OWN).expect("readable");
+        assert!(disks.admit(&hello(&[(2, 5), (1, Disk::INHERITED)]), 8).is_err());
+        assert!(KnownDisks::is_lost(folder.path()));
+
+        KnownDisks::create(folder.path(), OWN).expect("writable");
+        assert!(!KnownDisks::is_lost(folder.path()));
+        let mut bytes = fs::read(folder.path().join(FILE)).expect("a file");
+        bytes[30] ^= 1;
+        fs::write(folder.path().join(FILE), bytes).expect("writable");
+        assert!(KnownDisks::is_lost(folder.path()) && KnownDisks::open(folder.path(), OWN).is_err());
+    }
+}

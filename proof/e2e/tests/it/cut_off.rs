@@ -1,0 +1,102 @@
+//! Tests that a command which takes something away succeeds only if members that are cut off cannot go on without
+//! it.
+
+use std::time::{Duration, Instant};
+
+use quorate_api::proto::etcdserverpb::AuthenticateRequest;
+use quorate_harness::proxy::Proxies;
+use quorate_harness::raw::{self, Raw};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+
+use crate::common::setup;
+use crate::files::outages::said;
+
+struct Network {
+    cluster: Cluster,
+    proxies: Proxies,
+    ids: Vec<u64>,
+}
+
+impl Network {
+    fn start(members: usize) -> Network {
+        let mut cluster = Cluster::prepare(setup(members).proxied().flag("--bcrypt-cost=4"));
+        let proxies = Proxies::start(&cluster).expect("free ports");
+        cluster.start_all();
+        cluster.await_level();
+        let id = |at| u64::from_str_radix(&cluster.id(at, at), 16).expect("an id");
+        let ids = (0..members).map(id).collect();
+        Network { cluster, proxies, ids }
+    }
+
+    fn cut(&self, some: &[usize], others: &[usize]) {
+        for (&one, &other) in some.iter().flat_map(|one| others.iter().map(move |other| (one, other))) {
+            self.proxies.set((self.ids[one], other), |rule| rule.cut = true);
+            self.proxies.set((self.ids[other], one), |rule| rule.cut = true);
+        }
+    }
+
+    fn retry(&self, at: usize, line: &str) -> String {
+        self.cluster.retry(&[at], &Vec::from_iter(line.split(' ')), TIMEOUT)
+    }
+
+    fn run(&self, at: usize, line: &str) -> Result<(), String> {
+        let output = self.cluster.run(&[at], &Vec::from_iter(line.split(' ')));
+        if output.status.success() { Ok(()) } else { Err(said(&output)) }
+    }
+
+    /// Creates the keyspace `k` on these members, and waits until `through` can write to it.
+    fn place(&self, members: &str, through: usize) {
+        self.retry(0, "keyspace create k --replicas=3");
+        self.retry(0, &format!("keyspace move k {members}"));
+        self.retry(through, "put a 1 --keyspace k");
+    }
+}
+
+#[test]
+fn a_deletion_fails_while_a_majority_of_the_keyspace_is_cut_off() {
+    let network = Network::start(5);
+    network.place("m2 m3 m4", 4);
+    network.cut(&[3, 4], &[0, 1, 2]);
+    network.cluster.await_write(&[0]);
+    let refusal = network.run(0, "keyspace delete k --command-timeout=60s").expect_err("m3 and m4 serve it");
+    assert!(refusal.contains("m3") && refusal.contains("m4"), "{refusal}");
+}
+
+/// Member 4 comes back to a majority of the keyspace, while the default keyspace has none.
+#[test]
+fn a_member_that_has_missed_a_revocation_serves_no_keyspace_until_it_has_caught_up() {
+    let mut network = Network::start(5);
+    network.place("m2 m3 m4", 4);
+    for line in
+        ["user add root:r", "user add ann:a", "user grant-role ann root", "auth enable --all-keyspaces"]
+    {
+        network.retry(0, line);
+    }
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let _entered = runtime.enter();
+    let member = network.cluster.raw(4).with_keyspace("k").with_timeout(Duration::from_secs(1));
+    let [root, ann] = [("root", "r"), ("ann", "a")].map(|(name, password)| {
+        let request = AuthenticateRequest { name: name.into(), password: password.into() };
+        let log_in = || runtime.block_on(member.call(request.clone()));
+        wait_until!(log_in().is_ok(), TIMEOUT, "{:?}", log_in());
+        member.with_token(&log_in().expect("a token").token)
+    });
+    let can_put = |user: &Raw| runtime.block_on(user.call(raw::put("a", "2"))).is_ok();
+    wait_until!(can_put(&ann), TIMEOUT, "she has the right");
+
+    network.cut(&[4], &[0, 1, 2, 3]);
+    network.retry(0, "put needed x --user root:r");
+    network.run(0, "user delete ann --user root:r --command-timeout=60s").expect("a majority confirms it");
+    (0..3).for_each(|at| network.cluster.kill(at));
+    network.proxies.heal();
+    // Without the bar, the keyspace would elect a leader well within this time.
+    let healed = Instant::now();
+    while healed.elapsed() < Duration::from_secs(8) {
+        assert!(!can_put(&ann), "a deleted user has written");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+
+    (0..2).for_each(|at| network.cluster.launch(at));
+    wait_until!(can_put(&root), TIMEOUT, "member 4 does not rejoin");
+    assert!(!can_put(&ann));
+}
