@@ -28,6 +28,7 @@ step cargo build --locked --workspace --tests --bins
 
 step chaos raft --protocol raft --sweep
 step consumers
+step chaos operator --operator --seed 6 --seconds "${CHAOS_SECONDS:-2700}"
 step chaos erasure --erasure --seed 5 --seconds "${CHAOS_SECONDS:-300}"
 step chaos paxos --protocol paxos --seed 2 --seconds "${CHAOS_SECONDS:-300}"
 step chaos zab --protocol zab --seed 3 --seconds "${CHAOS_SECONDS:-300}"

@@ -34,8 +34,11 @@ const UNAVAILABLE: [&str; 3] = ["no-leader", "no-quorum", "no-copy"];
 
 /// Checks all but durability, which needs the final contents.
 pub fn episode(history: &History, episode: &Episode) -> Vec<Violation> {
-    let mut found = availability(history, &episode.observation);
-    found.extend(status(history, episode.fault, &episode.observation));
+    let mut found = Vec::new();
+    if !episode.fault.is_outage() {
+        found.extend(availability(history, &episode.observation));
+        found.extend(status(history, episode.fault, &episode.observation));
+    }
     found.extend(episode.stop.iter().flat_map(|it| stop(history, &episode.observation, it)));
     found.extend(recovery(history, &episode.recovery));
     found.extend(violations("Recovery", episode.failures.clone()));

@@ -10,6 +10,7 @@ use crate::checks::{self, GRACE, STREAK};
 use crate::faults::{Part, Target};
 use crate::history::{Episode, History, Observation, Recovery, Span, Stop, names};
 use crate::load::Load;
+use crate::operator::Operator;
 use crate::plan::Step;
 use crate::services::{Placement, Service};
 use crate::testbed::{RECOVERY_TIMEOUT, Testbed, list};
@@ -22,6 +23,7 @@ pub struct Runner<'a> {
     pub testbed: &'a mut Testbed,
     pub services: &'a [Arc<dyn Service>],
     pub load: &'a Load,
+    pub operator: Operator,
 }
 
 /// The members that an episode concerns.
@@ -68,12 +70,15 @@ impl Runner<'_> {
     pub fn run(&mut self, step: &Step, aim: Aim) -> Episode {
         let Aim { target, candidates, placements } = aim;
         let fault = step.fault;
+        self.operator.prepare(self.testbed, target);
         let mut results = Vec::from_iter(self.services.iter().map(|it| it.begin_change(self.testbed)));
         let begun = self.load.now();
         results.push(fault.inject.apply(self.testbed, target));
         thread::sleep(GRACE);
         let observation = self.observe(fault, target);
-        let stop = self.stoppable(&candidates).map(|member| {
+        self.operator.act(self.testbed);
+        let stoppable = if fault.is_outage() { None } else { self.stoppable(&candidates) };
+        let stop = stoppable.map(|member| {
             let signalled = self.load.now();
             results.push(self.testbed.stop(member));
             self.observe_stop(&observation, member, signalled)
@@ -101,6 +106,9 @@ impl Runner<'_> {
         let statuses = vec![self.testbed.status(target.member)];
         let mut observation =
             Observation { window: self.load.since(from), members: fault.spares(target), statuses };
+        if fault.is_outage() {
+            return observation;
+        }
         self.wait(from, WINDOW + 3 * self.testbed.timeout, |history, window| {
             observation.window = window;
             let is_late = window.to > from + WINDOW + self.testbed.timeout;

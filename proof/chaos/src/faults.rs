@@ -1,10 +1,16 @@
 //! The table of faults. Flags, plans and reports follow from it.
 
+use std::thread;
+use std::time::Duration;
+
 use quorate_harness::tmpfs;
 
 use self::Action::{Change, Nothing, Operate};
 use crate::testbed::Testbed;
 use crate::{MEMBERS, Result};
+
+/// How long clients write to the three members that are left, before those end, too.
+const WRITING_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct Fault {
@@ -28,6 +34,8 @@ pub enum Part {
     /// The member may end by itself.
     Disk,
     Clock,
+    /// A majority of some group, so that clients need not be served until it is healed.
+    Majority,
 }
 
 #[derive(Debug)]
@@ -183,6 +191,22 @@ pub static FAULTS: &[Fault] = &[
         inject: Operate(|it, on| it.replace(on.member)),
         heal: Nothing,
     },
+    Fault {
+        name: "split",
+        description: "it and one other member exchange no packets with the other three",
+        part: Part::Majority,
+        is_fatal: false,
+        inject: Change(split),
+        heal: Change(reconnect),
+    },
+    Fault {
+        name: "empty-start",
+        description: "two members are down, then all are, and it starts with an empty disk beside those two",
+        part: Part::Majority,
+        is_fatal: true,
+        inject: Change(start_empty),
+        heal: Operate(|it, on| it.restart_all(on.member)),
+    },
 ];
 
 impl Fault {
@@ -192,6 +216,11 @@ impl Fault {
 
     pub fn needs_namespaces(&self) -> bool {
         self.part != Part::Process
+    }
+
+    /// Returns true if the fault is drawn only beside the operator, since no client need be served.
+    pub fn is_outage(&self) -> bool {
+        self.part == Part::Majority
     }
 
     /// Returns the members that must serve despite this fault, as long as they are ready.
@@ -229,6 +258,24 @@ fn block_port(testbed: &mut Testbed, from: usize, to: usize) {
 fn cut(testbed: &mut Testbed, one: usize, other: usize) {
     testbed.machines[one].drop_from(testbed.cluster.address(other), None);
     testbed.machines[other].drop_from(testbed.cluster.address(one), None);
+}
+
+fn split(testbed: &mut Testbed, target: Target) {
+    for other in target.others().filter(|other| *other != target.peer) {
+        cut(testbed, other, target.member);
+        cut(testbed, other, target.peer);
+    }
+}
+
+fn start_empty(testbed: &mut Testbed, target: Target) {
+    let behind = Vec::from_iter(target.others().filter(|other| *other != target.peer).take(2));
+    behind.iter().for_each(|at| testbed.cluster.bury(*at));
+    thread::sleep(WRITING_TIME);
+    (0..MEMBERS).for_each(|at| testbed.cluster.bury(at));
+    testbed.wipe(target.member);
+    testbed.launch(target.member, &[]);
+    testbed.cluster.member_mut(target.member).says("no connection to a peer");
+    behind.iter().for_each(|at| testbed.launch(*at, &[]));
 }
 
 fn reconnect(testbed: &mut Testbed, _: Target) {

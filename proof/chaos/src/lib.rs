@@ -13,6 +13,7 @@
 //! | `services` | the trait `Service`, and its implementation for each protocol |
 //! | `load` | the threads that run the clients |
 //! | `application` | an outside program that runs beside the clients |
+//! | `operator` | administrative commands during the faults, and the model that judges them |
 //! | `history` | what clients and the operator have observed |
 //! | `checks` | the four properties, as pure functions of the history |
 //! | `episode` | the steps of one episode |
@@ -31,6 +32,7 @@ mod faults;
 mod history;
 mod load;
 mod machines;
+mod operator;
 mod plan;
 mod report;
 mod services;
@@ -48,6 +50,8 @@ pub use self::faults::{FAULTS, Fault};
 use self::history::History;
 use self::load::Load;
 pub use self::machines::{Isolation, isolate};
+use self::operator::Operator;
+pub use self::operator::{TASKS, Task};
 pub use self::plan::{Plan, Role};
 use self::services::Service;
 use self::testbed::Testbed;
@@ -74,6 +78,8 @@ pub struct Options {
     pub keeps_going: bool,
     /// If true, erasure coding is turned on before one fault, and off before the next.
     pub has_erasure: bool,
+    /// What the operator does during the faults, one task in each episode.
+    pub tasks: Vec<&'static Task>,
     /// An existing folder for the members' logs and the clients' errors.
     pub logs: Option<PathBuf>,
 }
@@ -89,7 +95,8 @@ pub fn run_with(options: &Options, application: Option<&str>, mut print: impl Fn
     let services = services::create(&testbed).expect("the services are created");
     let mut application = application.map(|it| Application::start(&testbed, it).expect("an application"));
     let load = Load::start(&testbed, &services);
-    let mut runner = Runner { testbed: &mut testbed, services: &services, load: &load };
+    let operator = Operator::new(options.plan.seed, &options.tasks);
+    let mut runner = Runner { testbed: &mut testbed, services: &services, load: &load, operator };
     let recovery = runner.await_recovery();
     let mut violations = checks::recovery(&load.history(), &recovery);
     print(&report::violations(&violations));
@@ -109,12 +116,13 @@ pub fn run_with(options: &Options, application: Option<&str>, mut print: impl Fn
                 break;
             }
         };
+        let (commands, mut found) = runner.operator.complete(runner.testbed);
         runner.testbed.save_logs();
         let history = load.history();
-        let found = checks::episode(&history, &episode);
+        found.extend(checks::episode(&history, &episode));
         is_over = !checks::recovery(&history, &episode.recovery).is_empty();
         is_over |= !found.is_empty() && !options.keeps_going;
-        let text = report::timeline(&history, &episode) + &report::violations(&found);
+        let text = report::timeline(&history, &episode) + &commands + &report::violations(&found);
         runner.testbed.save("clients.log", &report::errors(&history));
         drop(history);
         print(&text);

@@ -1,7 +1,7 @@
 //! The clients. A new service implements [`Service`] with its [`Client`], and gets a line in [`create`].
 
 mod cache;
-mod keyspace;
+pub mod keyspace;
 mod objects;
 mod queue;
 mod topic;

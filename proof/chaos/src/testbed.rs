@@ -37,6 +37,7 @@ pub struct Testbed {
     /// The time between two writes of one client.
     pub interval: Duration,
     pub has_erasure: bool,
+    pub binary: PathBuf,
     /// False if the members run a release without AMQP.
     pub has_amqp: bool,
     ids: [u64; MEMBERS],
@@ -72,6 +73,7 @@ impl Testbed {
             timeout: options.timeout,
             interval: options.interval,
             has_erasure: options.has_erasure,
+            binary: options.binary.clone(),
             has_amqp,
             ids: [0; MEMBERS],
             logs: options.logs.clone(),
@@ -219,6 +221,32 @@ impl Testbed {
         self.await_placement()
     }
 
+    /// Empties the disk of a member that does not run.
+    pub fn wipe(&self, at: usize) {
+        std::fs::remove_dir_all(self.data_dir(at)).expect("the member has a directory");
+    }
+
+    /// Starts the members that do not run. The one with the empty disk is replaced, if it has been refused.
+    pub fn restart_all(&mut self, wiped: usize) -> Result<()> {
+        for at in (0..self.cluster.len()).filter(|at| *at != wiped) {
+            if !self.is_running(at) {
+                self.launch(at, &[]);
+            }
+        }
+        let others = Vec::from_iter((0..self.cluster.len()).filter(|at| *at != wiped));
+        others.into_iter().for_each(|at| self.cluster.await_ready(at));
+        retry(RECOVERY_TIMEOUT, || {
+            if !self.is_running(wiped) {
+                self.launch(wiped, &["--replace-lost-disk"]);
+            }
+            match self.cluster.member(wiped).said().contains("ready to serve client requests") {
+                true => Ok(()),
+                false => Err(format!("m{wiped} does not return").into()),
+            }
+        })?;
+        self.read_ids()
+    }
+
     /// Waits until every member has replicas, and none moves.
     pub fn await_placement(&self) -> Result<()> {
         let mut previous = Vec::new();
@@ -316,7 +344,7 @@ fn has_flag(binary: &Path, flag: &str) -> bool {
     String::from_utf8_lossy(&help.stdout).contains(flag)
 }
 
-fn answer(output: &Output) -> Result<Value> {
+pub fn answer(output: &Output) -> Result<Value> {
     match output.status.success() {
         true => Ok(serde_json::from_slice(&output.stdout).unwrap_or_default()),
         false => Err(String::from_utf8_lossy(&output.stderr).trim().into()),

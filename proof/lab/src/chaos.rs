@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Args, value_parser};
 use quorate_chaos::careless::{self, Careless, Habit, TARGETS};
-use quorate_chaos::{FAULTS, Fault, Options, Plan, Role};
+use quorate_chaos::{FAULTS, Fault, Options, Plan, Role, TASKS};
 
 use crate::beside;
 
@@ -50,6 +50,10 @@ pub(crate) struct Chaos {
     /// it works, and exit with 0 after SIGTERM
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["careless", "no_namespaces"])]
     application: Option<String>,
+    /// Let an operator carry out a task during each fault: all, or only these. Adds the faults that take a
+    /// majority away
+    #[arg(long, value_name = "TASK,…", value_delimiter = ',', num_args = 0..=1, value_parser = task_names(), conflicts_with_all = ["careless", "no_namespaces"])]
+    operator: Option<Vec<String>>,
     /// Hit only members in this role
     #[arg(long, value_name = "ROLE", value_parser = Role::ALL.map(Role::name))]
     target: Option<String>,
@@ -75,6 +79,10 @@ pub(crate) struct Chaos {
 
 fn fault_names() -> PossibleValuesParser {
     FAULTS.iter().map(|fault| PossibleValue::new(fault.name).help(fault.description)).into()
+}
+
+fn task_names() -> PossibleValuesParser {
+    TASKS.iter().map(|task| PossibleValue::new(task.name).help(task.description)).into()
 }
 
 impl Chaos {
@@ -106,6 +114,7 @@ impl Chaos {
             timeout: Duration::from_millis(self.timeout_ms),
             keeps_going: self.keep_going,
             has_erasure: self.erasure,
+            tasks: TASKS.iter().filter(|task| self.has_task(task.name)).collect(),
             logs: self.logs.clone(),
         };
         let mut report = None;
@@ -136,6 +145,10 @@ impl Chaos {
         Ok(u8::from(!violations.is_empty()))
     }
 
+    fn has_task(&self, name: &str) -> bool {
+        self.operator.as_ref().is_some_and(|names| names.is_empty() || names.iter().any(|it| it == name))
+    }
+
     fn careless_clients(&self, words: &[String]) -> Result<Careless, String> {
         let mut clients =
             Vec::from_iter(TARGETS.into_iter().flat_map(|it| Habit::ALL.map(|habit| (it, habit))));
@@ -156,7 +169,9 @@ impl Chaos {
             return Err(format!("the fault {} needs namespaces", fault.name));
         }
         if faults.is_empty() {
-            faults.extend(FAULTS.iter().filter(|fault| is_possible(fault)));
+            let is_drawn =
+                |fault: &&Fault| is_possible(fault) && (self.operator.is_some() || !fault.is_outage());
+            faults.extend(FAULTS.iter().filter(is_drawn));
         }
         let mut roles = Role::ALL.to_vec();
         roles.retain(|role| self.target.as_ref().is_none_or(|name| name == role.name()));

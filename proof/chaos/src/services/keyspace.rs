@@ -12,7 +12,7 @@ use quorate_harness::raw::{self, Raw, Watching};
 use quorate_harness::{Cluster, TIMEOUT};
 use tokio::runtime::{Builder, Runtime};
 use tonic::Status;
-use tonic::transport::{Endpoint, Uri};
+use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::{Client, Placement, Position, Service, Stream, parse_entry};
 use crate::careless::Habit;
@@ -67,20 +67,25 @@ impl Keyspace {
     }
 
     fn log_in(&self, member: usize, runtime: &Arc<Runtime>) -> Result<Connection> {
-        let Dialer { address, timeout, .. } = self.dialers[member];
-        let tls = self.tls.clone();
-        let dial = tower::service_fn(move |_: Uri| {
-            let tls = tls.clone();
-            async move { quorate_client::tls::dial(&address.to_string(), &tls).await.map(TokioIo::new) }
-        });
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(timeout);
-        let channel = runtime.block_on(async { endpoint.connect_with_connector_lazy(dial) });
-        let raw = Raw::new(channel).with_keyspace(&self.name);
-        let mut client = Connection { raw, runtime: runtime.clone(), timeout };
+        let dialer = &self.dialers[member];
+        let raw = Raw::new(channel(dialer, &self.tls, runtime)).with_keyspace(&self.name);
+        let mut client = Connection { raw, runtime: runtime.clone(), timeout: dialer.timeout };
         let login = pb::AuthenticateRequest { name: USER.into(), password: PASSWORD.into() };
         client.raw = client.raw.with_token(&client.wait(client.raw.call(login))?.token);
         Ok(client)
     }
+}
+
+/// Returns a channel that connects on its first use, and again after a failure.
+pub fn channel(dialer: &Dialer, tls: &Arc<quorate_tls::Client>, runtime: &Runtime) -> Channel {
+    let Dialer { address, timeout, .. } = *dialer;
+    let tls = Arc::clone(tls);
+    let dial = tower::service_fn(move |_: Uri| {
+        let tls = tls.clone();
+        async move { quorate_client::tls::dial(&address.to_string(), &tls).await.map(TokioIo::new) }
+    });
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address is a valid host");
+    runtime.block_on(async { endpoint.connect_timeout(timeout).connect_with_connector_lazy(dial) })
 }
 
 impl Service for Keyspace {

@@ -18,6 +18,7 @@ mod exclusive {
             timeout: Duration::from_secs(10),
             keeps_going: false,
             has_erasure: false,
+            tasks: Vec::new(),
             logs: None,
         };
         assert_eq!(quorate_chaos::run(&options, |text| print!("{text}")), []);

@@ -1,0 +1,146 @@
+//! The operator's means: commands, clients of the keyspaces that they concern, and the model that judges both.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_checker::Violation;
+use quorate_harness::raw::{self, Raw};
+use quorate_harness::{Cluster, TIMEOUT};
+use quorate_protocol::Random;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+use tonic::Status;
+
+use super::model::{Fact, Model};
+use crate::services::keyspace::channel;
+use crate::testbed::{RECOVERY_TIMEOUT, Testbed, answer};
+use crate::{Result, retry};
+
+/// How long a write waits for an answer. Many are expected to get none.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A login with a connection to each member. It logs in once, so that its tokens meet a later withdrawal.
+pub struct Session {
+    login: String,
+    members: Vec<Raw>,
+}
+
+pub struct Desk {
+    pub random: Random,
+    /// The member to which commands go first.
+    pub first: usize,
+    model: Model,
+    runtime: Runtime,
+    writes: u64,
+    pub log: String,
+    pub violations: Vec<Violation>,
+}
+
+impl Desk {
+    pub fn new(random: Random) -> Desk {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        Desk {
+            random,
+            first: 0,
+            model: Model::default(),
+            runtime: runtime.expect("a runtime"),
+            writes: 0,
+            log: String::new(),
+            violations: Vec::new(),
+        }
+    }
+
+    pub fn record(&mut self, fact: Fact) {
+        self.violations.extend(self.model.apply(fact));
+    }
+
+    pub fn choose<T: Copy>(&mut self, options: &[T]) -> T {
+        options[self.random.below(options.len() as u64) as usize]
+    }
+
+    /// Runs a command once.
+    pub fn attempt(&mut self, testbed: &Testbed, line: &str) -> Result<Value> {
+        let result = answer(&testbed.run(self.first, line));
+        let failure =
+            result.as_ref().err().map(|error| format!(": {}", error.to_string().replace('\n', " ")));
+        self.log += &format!("  quorate {line}{:.200}\n", failure.unwrap_or_default());
+        result
+    }
+
+    /// Repeats a command until it succeeds, or fails with `done`, which shows that an earlier attempt has.
+    pub fn insist(&mut self, testbed: &Testbed, line: &str, done: &str) -> Result<Value> {
+        retry(RECOVERY_TIMEOUT, || match self.attempt(testbed, line) {
+            Err(error) if error.to_string().contains(done) => Ok(Value::Null),
+            Err(error) => {
+                std::thread::sleep(Duration::from_secs(2));
+                Err(format!("`quorate {line}`: {error}").into())
+            }
+            result => result,
+        })
+    }
+
+    /// Connects as `root`, by its certificate.
+    pub fn as_root(&self, testbed: &Testbed) -> Session {
+        Session { login: "root".into(), members: self.connect(testbed, "root") }
+    }
+
+    pub fn log_in(&self, testbed: &Testbed, login: &str, password: &str) -> Result<Session> {
+        let request = pb::AuthenticateRequest { name: login.into(), password: password.into() };
+        let log_in = |member: &Raw| Ok(member.with_token(&self.wait(member.call(request.clone()))?.token));
+        let members = self.connect(testbed, "client");
+        Ok(Session { login: login.into(), members: members.iter().map(log_in).collect::<Result<_>>()? })
+    }
+
+    fn connect(&self, testbed: &Testbed, certificate: &str) -> Vec<Raw> {
+        let tls = Arc::new(testbed.tls_of(certificate, &["h2"]));
+        let dialers = testbed.dialers(Cluster::client_port);
+        dialers.iter().map(|dialer| Raw::new(channel(dialer, &tls, &self.runtime))).collect()
+    }
+
+    fn wait<T>(&self, call: impl Future<Output = std::result::Result<T, Status>>) -> Result<T> {
+        Ok(self.runtime.block_on(async { tokio::time::timeout(PROBE_TIMEOUT, call).await })??)
+    }
+
+    fn write_through(&mut self, session: &Session, keyspace: &str, member: usize) -> Result<()> {
+        self.writes += 1;
+        let key = format!("operator/{}", self.writes);
+        let put = session.members[member].with_keyspace(keyspace);
+        let revision = self.wait(put.call(raw::put(key.clone(), "")))?.header.unwrap_or_default().revision;
+        self.record(Fact::Written {
+            keyspace: keyspace.into(),
+            login: session.login.clone(),
+            key,
+            revision,
+            member,
+        });
+        Ok(())
+    }
+
+    /// Attempts one write through each member.
+    pub fn probe(&mut self, session: &Session, keyspace: &str) {
+        for member in 0..session.members.len() {
+            _ = self.write_through(session, keyspace, member);
+        }
+    }
+
+    /// Writes through each member, until it succeeds.
+    pub fn write(&mut self, session: &Session, keyspace: &str) -> Result<()> {
+        (0..session.members.len()).try_for_each(|member| {
+            retry(TIMEOUT, || self.write_through(session, keyspace, member)).map_err(|error| {
+                format!("{} cannot write to {keyspace} at m{member}: {error}", session.login).into()
+            })
+        })
+    }
+
+    /// Reads all keys through each member.
+    pub fn read(&mut self, session: &Session, keyspace: &str) -> Result<()> {
+        for member in &session.members {
+            let member = member.with_keyspace(keyspace);
+            let all = retry(TIMEOUT, || self.wait(member.call(raw::range("operator/", "operator0"))))?;
+            let keys = all.kvs.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect();
+            self.record(Fact::Read { keyspace: keyspace.into(), keys });
+        }
+        Ok(())
+    }
+}
