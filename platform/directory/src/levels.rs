@@ -193,3 +193,9 @@ pub const QUEUE_SAFEGUARDS: u32 = 8;
 
 /// An upload in parts that began without encryption can get encrypted parts.
 pub const MIXED_UPLOADS: u32 = 8;
+
+/// Every member names its disk in its hello.
+pub const DISK_IDENTITIES: u32 = 8;
+
+/// The directory records the members that have missed a deletion or the withdrawal of a right.
+pub const OUTDATED_MEMBERS: u32 = 8;

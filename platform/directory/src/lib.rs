@@ -37,6 +37,7 @@ mod layout;
 pub mod levels;
 mod lineage;
 mod members;
+mod outdated;
 mod pins;
 mod recalls;
 mod recovery;
@@ -98,6 +99,7 @@ pub struct Directory {
     caches: Caches,
     sharding: Sharding,
     pins: BTreeSet<u32>,
+    outdated: BTreeMap<u64, u64>,
     balancing: Balancing,
     administration: Administration,
     trash: BTreeMap<u32, Trashed>,
@@ -124,6 +126,7 @@ impl Default for Directory {
             caches: Caches::default(),
             sharding: Sharding::default(),
             pins: BTreeSet::new(),
+            outdated: BTreeMap::new(),
             balancing: Balancing::default(),
             administration: Administration::default(),
             trash: BTreeMap::new(),
@@ -290,6 +293,8 @@ impl Directory {
             DirectoryChange::SettleMoves(moves) => self.settle_moves(moves),
             DirectoryChange::Node { member, settings } => self.set_node(*member, settings, voters)?,
             DirectoryChange::Zone { member, zone } => self.set_zone(*member, zone),
+            DirectoryChange::Outdated { members, index } => self.mark_outdated(members, *index),
+            DirectoryChange::UpToDate { member, index } => self.mark_up_to_date(*member, *index),
             DirectoryChange::Pin(placed) => self.pin(placed, voters)?,
             DirectoryChange::Unpin(moves) => self.unpin(moves),
             DirectoryChange::Balancing(change) => self.change_balancing(change, voters)?,

@@ -282,6 +282,9 @@ impl Command {
             Command::Keyspace(DirectoryChange::Lineage(_) | DirectoryChange::AutomaticReplicas(_)) => {
                 crate::levels::LINEAGE
             }
+            Command::Keyspace(DirectoryChange::Outdated { .. } | DirectoryChange::UpToDate { .. }) => {
+                crate::levels::OUTDATED_MEMBERS
+            }
             Command::Member(MemberChange::Voters { .. } | MemberChange::Policy(_)) => {
                 crate::levels::OBSERVERS
             }

@@ -195,6 +195,7 @@ const AUTOMATIC_REPLICAS: u8 = 81;
 const SHARDING: u8 = 90;
 const VOTING: u8 = 40;
 const BALANCING: u8 = 50;
+const OUTDATED: u8 = 60;
 const ERASURE: u8 = 100;
 const TRUST: u8 = 110;
 
@@ -305,6 +306,10 @@ fn put_later_parts(out: &mut Writer, directory: &Directory) {
 
 /// Writes the parts of the directory from [`LINEAGE`] to [`ERASURE`].
 fn put_last_parts(out: &mut Writer, directory: &Directory) {
+    if !directory.outdated().is_empty() {
+        out.u8(OUTDATED);
+        directory.outdated().encode(out);
+    }
     if *directory.lineage() != Default::default() {
         out.u8(LINEAGE);
         directory.lineage().encode(out);
@@ -364,6 +369,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             TRUST => directory_of(&mut meta).set_trust(Decode::decode(&mut input)?),
             PINS => directory_of(&mut meta).set_pins(Decode::decode(&mut input)?),
             BALANCING => directory_of(&mut meta).set_balancing(Decode::decode(&mut input)?),
+            OUTDATED => directory_of(&mut meta).set_outdated(Decode::decode(&mut input)?),
             RECALLS => {
                 for earlier in directory_of(&mut meta).earlier_mut() {
                     *earlier = Decode::decode(&mut input)?;

@@ -44,6 +44,7 @@ use axum::extract::Request;
 use futures_util::FutureExt;
 use quorate_admin::audit::audited;
 use quorate_admin::protection::{self, Cleared};
+use quorate_admin::withdrawal::enforced;
 use quorate_admin::{Api, Reach};
 use quorate_api::limits::max_receive_bytes;
 use quorate_api::proto::health::health_server;
@@ -101,11 +102,13 @@ fn dispatcher(
     let own = SERVICES.iter().find(|(name, _)| *name == api.name);
     let cluster = Arc::clone(&group.cluster);
     let serve = Arc::new(move |route: &'static quorate_admin::Route, call: Call| {
-        audited(&cluster, route, call, |call| match (api.dispatch, own) {
+        let handle = |call| match (api.dispatch, own) {
             (Some(dispatch), _) => dispatch(quorate_admin::Service::new(Arc::clone(&gate) as _, route), call),
             (None, Some((_, dispatch))) => dispatch(Arc::clone(&service), call),
             (None, None) => call.unknown(),
-        })
+        };
+        let serve = |call| audited(&cluster, route, call, handle);
+        if is_for_cluster { enforced(&cluster, route, call, serve) } else { serve(call) }
     });
     move |mut call: Call| -> ResponseFuture {
         let Some(route) = api.routes.iter().find(|route| route.method == call.method()) else {

@@ -21,11 +21,11 @@ const CACHES: &[Route] = &[
         .write()
         .event("cache create", detail!(|it: pb::CacheCreateRequest| cache(&it.name, it.settings))),
     Route::new("CacheList", "cache/list").open(),
-    Route::new("CacheSet", "cache/set").reach(Reach::Named).event(
+    Route::new("CacheSet", "cache/set").withdraws_groups().reach(Reach::Named).event(
         "cache set",
         detail!(|it: pb::CacheSetRequest, cluster| cache(&name_of(cluster, it.id), it.settings)),
     ),
-    Route::new("CacheDelete", "cache/delete")
+    Route::new("CacheDelete", "cache/delete").withdraws_groups()
         .reach(Reach::Named)
         .event("cache delete", detail!(|it: pb::CacheDeleteRequest, cluster| name_of(cluster, it.id))),
     Route::new("CacheExecute", "cache/execute")
