@@ -123,6 +123,7 @@ const ENROLLMENT: &[Route] = &[
         .event("token revoke", detail!(|it: pb::JoinTokenRevokeRequest| tokens::describe(it))),
     Route::new("CertificateList", "certificate/list"),
     Route::new("CertificateRevoke", "certificate/revoke")
+        .withdraws_rights()
         .write()
         .event("certificate revoke", detail!(|it: pb::CertificateRevokeRequest| revocation::describe(it))),
     Route::new("CertificateReinstate", "certificate/reinstate")

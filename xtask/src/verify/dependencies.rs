@@ -13,7 +13,7 @@ use crate::tree::{Package, Tree};
 use edges::EDGES;
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 33] = [
+const PURE: [&str; 34] = [
     "protocol",
     "detector",
     "synod",

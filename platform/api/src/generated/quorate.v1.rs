@@ -411,6 +411,190 @@ pub struct CacheResetLostResponse {
     pub shards: ::prost::alloc::vec::Vec<CacheShard>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthorityGetRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthorityGetResponse {
+    /// What clients should trust, in PEM: the authority with its chain, or both while it is being replaced.
+    #[prost(string, tag = "1")]
+    pub certificate: ::prost::alloc::string::String,
+    /// While the authority is being replaced, the one that signs, with its chain.
+    #[prost(string, tag = "2")]
+    pub signer: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinTokenCreateRequest {
+    #[prost(uint64, tag = "1")]
+    pub ttl_seconds: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinTokenCreateResponse {
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    /// Empty below level 8.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinRequest {
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub peer_url: ::prost::alloc::string::String,
+    /// Replaces the member with this peer URL, whose data is lost.
+    #[prost(bool, tag = "4")]
+    pub replace_lost_disk: bool,
+    /// Shows that the caller has the authority's key. Its token then need not be listed.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub proof_of_key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinResponse {
+    /// The authority's private key, in PEM.
+    #[prost(string, tag = "1")]
+    pub authority_key: ::prost::alloc::string::String,
+    /// The content of the file of `--s3-master-key-file`; empty if the member has none.
+    #[prost(string, tag = "2")]
+    pub master_keys: ::prost::alloc::string::String,
+    /// The values of `--initial-cluster` and `--protocol`.
+    #[prost(string, tag = "3")]
+    pub initial_cluster: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub certificate_lifetime_seconds: u64,
+    /// While the authority is being replaced, the content of `rotation.pem`.
+    #[prost(string, tag = "6")]
+    pub rotation: ::prost::alloc::string::String,
+    /// The certificate of `authority_key`, with its chain.
+    #[prost(string, tag = "7")]
+    pub authority_chain: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinTokenListRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JoinTokenListResponse {
+    /// The valid tokens, the oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub tokens: ::prost::alloc::vec::Vec<ListedJoinToken>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedJoinToken {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub created_seconds: u64,
+    #[prost(uint64, tag = "4")]
+    pub expires_seconds: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinTokenRevokeRequest {
+    /// A token, or its id.
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub all: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinTokenRevokeResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateListRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CertificateListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub revoked: ::prost::alloc::vec::Vec<RevokedCertificate>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokedCertificate {
+    /// The SHA-256 of the public key (`SubjectPublicKeyInfo`), in hexadecimal.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The common name.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub revoked_seconds: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CertificateRevokeRequest {
+    /// In PEM. Only the first certificate counts.
+    #[prost(string, tag = "1")]
+    pub certificate: ::prost::alloc::string::String,
+    /// Instead, what `CertificateList` has returned, as a restore does.
+    #[prost(message, repeated, tag = "2")]
+    pub restored: ::prost::alloc::vec::Vec<RevokedCertificate>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CertificateRevokeResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub revoked: ::prost::alloc::vec::Vec<RevokedCertificate>,
+    /// The names of the members that have not confirmed that the connections are closed.
+    #[prost(string, repeated, tag = "2")]
+    pub unconfirmed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateReinstateRequest {
+    /// See `RevokedCertificate`.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateReinstateResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub unconfirmed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthorityStatusRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthorityStatusResponse {
+    /// The SHA-256 of the key that signs on the asked member, in hexadecimal.
+    #[prost(string, tag = "1")]
+    pub authority: ::prost::alloc::string::String,
+    /// The authority that replaces it, or is just doing so; empty if there is none.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+    /// `trusting`, `signing` or `retiring`; empty without `next`.
+    #[prost(string, tag = "3")]
+    pub stage: ::prost::alloc::string::String,
+    /// True once the first stage may end.
+    #[prost(bool, tag = "4")]
+    pub finishing: bool,
+    /// The names of the members that have not reached the stage.
+    #[prost(string, repeated, tag = "5")]
+    pub awaited: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of removed members whose disks have a key that is still trusted.
+    #[prost(uint64, tag = "6")]
+    pub exposed_disks: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthorityRotateRequest {
+    /// Begins a rotation, unless one is in progress.
+    #[prost(bool, tag = "1")]
+    pub begin: bool,
+    /// Lets the members sign with the new authority, and then distrust the old one.
+    #[prost(bool, tag = "2")]
+    pub finish: bool,
+    /// With `begin`: the key, certificate and chain of the new authority, in PEM. If it is empty, the member makes one.
+    #[prost(string, tag = "3")]
+    pub authority: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthorityRotateResponse {
+    /// See `AuthorityStatusResponse`.
+    #[prost(string, tag = "1")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthorityErasedRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthorityErasedResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceSettings {
     /// The port on which every node serves this keyspace and no other. 0 for none.
     #[prost(uint32, tag = "1")]
@@ -514,9 +698,9 @@ pub struct KeyspaceCreateRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub settings: ::core::option::Option<KeyspaceSettings>,
-    /// Begin at revision 1, as a load requires, even if a deleted keyspace had the name.
+    /// If a deleted keyspace had the name, begin above its revisions. Set it unless a load follows, which needs revision 1.
     #[prost(bool, tag = "10")]
-    pub for_load: bool,
+    pub skip_revisions: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceCreateResponse {
@@ -568,10 +752,10 @@ pub struct KeyspaceLoadRequest {
     /// The next part of the snapshot, as `Maintenance.Snapshot` sends it, with the SHA-256 at the end.
     #[prost(bytes = "bytes", tag = "1")]
     pub blob: ::prost::bytes::Bytes,
-    /// In the first message: continue at the snapshot's revision. Otherwise the revision rises above any that a client of the
-    /// snapshot's source may have seen, and all earlier ones are compacted.
+    /// In the first message: raise the revision above any that a client of the snapshot's source may have seen, and compact all
+    /// earlier ones. Set it unless the source's later changes follow.
     #[prost(bool, tag = "10")]
-    pub keep_history: bool,
+    pub skip_revisions: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceLoadResponse {
@@ -1157,7 +1341,7 @@ pub struct KeyspaceRestoreRequest {
     /// In the first message: the revision rises by at least this much.
     #[prost(uint64, tag = "2")]
     pub bump_revision: u64,
-    /// In the first message: see `KeyspaceLoadRequest`.
+    /// In the first message: continue at the snapshot's revision, instead of skipping those that clients may have seen.
     #[prost(bool, tag = "10")]
     pub keep_history: bool,
 }
@@ -1565,6 +1749,8 @@ pub struct BackupManifest {
     pub settings: ::core::option::Option<SavedSettings>,
     #[prost(message, repeated, tag = "4")]
     pub entries: ::prost::alloc::vec::Vec<BackupEntry>,
+    #[prost(message, repeated, tag = "30")]
+    pub revoked_certificates: ::prost::alloc::vec::Vec<RevokedCertificate>,
     #[prost(message, repeated, tag = "5")]
     pub applications: ::prost::alloc::vec::Vec<SavedApplication>,
     /// The values of `--only`; empty for a run of the whole cluster.
@@ -1857,52 +2043,6 @@ pub struct Series {
     /// One value for each sample in `MemberActivity.ages_ms`.
     #[prost(uint64, repeated, tag = "2")]
     pub values: ::prost::alloc::vec::Vec<u64>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AuthorityGetRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AuthorityGetResponse {
-    /// In PEM, with its chain.
-    #[prost(string, tag = "1")]
-    pub certificate: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JoinTokenCreateRequest {
-    #[prost(uint64, tag = "1")]
-    pub ttl_seconds: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JoinTokenCreateResponse {
-    #[prost(string, tag = "1")]
-    pub token: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JoinRequest {
-    #[prost(string, tag = "1")]
-    pub token: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub peer_url: ::prost::alloc::string::String,
-    /// Replaces the member with this peer URL, whose data is lost.
-    #[prost(bool, tag = "4")]
-    pub replace_lost_disk: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JoinResponse {
-    /// The authority's private key, in PEM.
-    #[prost(string, tag = "1")]
-    pub authority_key: ::prost::alloc::string::String,
-    /// The content of the file of `--s3-master-key-file`; empty if the member has none.
-    #[prost(string, tag = "2")]
-    pub master_keys: ::prost::alloc::string::String,
-    /// The values of `--initial-cluster` and `--protocol`.
-    #[prost(string, tag = "3")]
-    pub initial_cluster: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub protocol: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "5")]
-    pub certificate_lifetime_seconds: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EventListRequest {
@@ -3612,6 +3752,63 @@ pub mod caches_server {
         }
     }
 }
+pub mod enrollment_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Enrollment";
+
+    rpc!(Unary, "/quorate.v1.Enrollment/AuthorityGet", AuthorityGetRequest => AuthorityGetResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/JoinTokenCreate", JoinTokenCreateRequest => JoinTokenCreateResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/Join", JoinRequest => JoinResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/JoinTokenList", JoinTokenListRequest => JoinTokenListResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/JoinTokenRevoke", JoinTokenRevokeRequest => JoinTokenRevokeResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/CertificateList", CertificateListRequest => CertificateListResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/CertificateRevoke", CertificateRevokeRequest => CertificateRevokeResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/CertificateReinstate", CertificateReinstateRequest => CertificateReinstateResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/AuthorityStatus", AuthorityStatusRequest => AuthorityStatusResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/AuthorityRotate", AuthorityRotateRequest => AuthorityRotateResponse);
+    rpc!(Unary, "/quorate.v1.Enrollment/AuthorityErased", AuthorityErasedRequest => AuthorityErasedResponse);
+
+    #[tonic::async_trait]
+    pub trait Enrollment: Send + Sync + 'static {
+        /// The certificate of the cluster's authority. It needs no credentials.
+        async fn authority_get(&self, request: Request<AuthorityGetRequest>) -> RpcResult<AuthorityGetResponse>;
+        /// Needs the role `root`.
+        async fn join_token_create(&self, request: Request<JoinTokenCreateRequest>) -> RpcResult<JoinTokenCreateResponse>;
+        /// Adds a member. Its credential is the token. It can be repeated until that member has started.
+        async fn join(&self, request: Request<JoinRequest>) -> RpcResult<JoinResponse>;
+        /// The remaining methods need the role `root`, and those that change something need level 8.
+        async fn join_token_list(&self, request: Request<JoinTokenListRequest>) -> RpcResult<JoinTokenListResponse>;
+        async fn join_token_revoke(&self, request: Request<JoinTokenRevokeRequest>) -> RpcResult<JoinTokenRevokeResponse>;
+        async fn certificate_list(&self, request: Request<CertificateListRequest>) -> RpcResult<CertificateListResponse>;
+        /// Refuses a key on all client ports, and closes its connections. It can be repeated.
+        async fn certificate_revoke(&self, request: Request<CertificateRevokeRequest>) -> RpcResult<CertificateRevokeResponse>;
+        async fn certificate_reinstate(&self, request: Request<CertificateReinstateRequest>) -> RpcResult<CertificateReinstateResponse>;
+        async fn authority_status(&self, request: Request<AuthorityStatusRequest>) -> RpcResult<AuthorityStatusResponse>;
+        /// Begins to replace the authority, or lets that finish. The members carry it out, and `AuthorityStatus` shows how far they are.
+        async fn authority_rotate(&self, request: Request<AuthorityRotateRequest>) -> RpcResult<AuthorityRotateResponse>;
+        /// Records that the disks of all removed members have been erased.
+        async fn authority_erased(&self, request: Request<AuthorityErasedRequest>) -> RpcResult<AuthorityErasedResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Enrollment>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "AuthorityGet" => call.unary(|request| async move { service.authority_get(request).await }),
+            "JoinTokenCreate" => call.unary(|request| async move { service.join_token_create(request).await }),
+            "Join" => call.unary(|request| async move { service.join(request).await }),
+            "JoinTokenList" => call.unary(|request| async move { service.join_token_list(request).await }),
+            "JoinTokenRevoke" => call.unary(|request| async move { service.join_token_revoke(request).await }),
+            "CertificateList" => call.unary(|request| async move { service.certificate_list(request).await }),
+            "CertificateRevoke" => call.unary(|request| async move { service.certificate_revoke(request).await }),
+            "CertificateReinstate" => call.unary(|request| async move { service.certificate_reinstate(request).await }),
+            "AuthorityStatus" => call.unary(|request| async move { service.authority_status(request).await }),
+            "AuthorityRotate" => call.unary(|request| async move { service.authority_rotate(request).await }),
+            "AuthorityErased" => call.unary(|request| async move { service.authority_erased(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
 pub mod keyspaces_server {
     use super::*;
     use crate::rpc::*;
@@ -3922,35 +4119,6 @@ pub mod activity_server {
     pub fn dispatch(service: std::sync::Arc<impl Activity>, call: Call) -> ResponseFuture {
         match call.method() {
             "ActivityList" => call.unary(|request| async move { service.activity_list(request).await }),
-            _ => call.unknown(),
-        }
-    }
-}
-pub mod enrollment_server {
-    use super::*;
-    use crate::rpc::*;
-
-    pub const NAME: &str = "quorate.v1.Enrollment";
-
-    rpc!(Unary, "/quorate.v1.Enrollment/AuthorityGet", AuthorityGetRequest => AuthorityGetResponse);
-    rpc!(Unary, "/quorate.v1.Enrollment/JoinTokenCreate", JoinTokenCreateRequest => JoinTokenCreateResponse);
-    rpc!(Unary, "/quorate.v1.Enrollment/Join", JoinRequest => JoinResponse);
-
-    #[tonic::async_trait]
-    pub trait Enrollment: Send + Sync + 'static {
-        /// The certificate of the cluster's authority. It needs no credentials.
-        async fn authority_get(&self, request: Request<AuthorityGetRequest>) -> RpcResult<AuthorityGetResponse>;
-        /// Needs the role `root`.
-        async fn join_token_create(&self, request: Request<JoinTokenCreateRequest>) -> RpcResult<JoinTokenCreateResponse>;
-        /// Adds a member. Its credential is the token. It can be repeated until that member has started.
-        async fn join(&self, request: Request<JoinRequest>) -> RpcResult<JoinResponse>;
-    }
-
-    pub fn dispatch(service: std::sync::Arc<impl Enrollment>, call: Call) -> ResponseFuture {
-        match call.method() {
-            "AuthorityGet" => call.unary(|request| async move { service.authority_get(request).await }),
-            "JoinTokenCreate" => call.unary(|request| async move { service.join_token_create(request).await }),
-            "Join" => call.unary(|request| async move { service.join(request).await }),
             _ => call.unknown(),
         }
     }

@@ -58,7 +58,7 @@ fn a_member_that_alone_is_restored_from_a_snapshot_does_not_serve() {
     cluster.retry(&[0], &["put", "k", "acknowledged"], TIMEOUT);
     cluster.stop(2);
     std::fs::remove_dir_all(cluster.data_dir(2)).expect("a directory");
-    assert!(cluster.restore(2, &snapshot).status.success());
+    assert!(cluster.restore(2, &snapshot, &[]).status.success());
     cluster.launch(2);
     cluster.member_mut(2).ends_with(1, &["with another disk"]);
     assert_kept(&cluster, 0);

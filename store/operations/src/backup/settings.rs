@@ -37,7 +37,8 @@ pub fn save(directory: &Directory, meta: &Meta) -> pb::SavedSettings {
         cluster: directory.lineage().cluster,
         store_id: directory.store_id().unwrap_or(0),
         replicas: chosen_replicas(directory).unwrap_or(0),
-        closed_keyspaces: directory.has_closed_keyspaces(),
+        closed_keyspaces: directory.has_closed_keyspaces()
+            || meta.auth.is_enabled() && !directory.has_open_keyspaces(),
         authentication: meta.auth.is_enabled(),
         trash_retention_ms: directory.administration().trash_retention_ms,
         erasure_data: erasure.code.map_or(0, |code| code.data().into()),
