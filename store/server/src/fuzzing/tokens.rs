@@ -34,12 +34,16 @@ pub fn run(data: &[u8]) {
         Some((0, token)) => {
             let simple = Tokens::simple(Duration::from_secs(1));
             let _ = (simple.issued_by(token), simple.identify(token, &Auth::default(), 1));
-            let _ = Tokens::signed(Arc::clone(&JWT), FIRST_GROUP).identify(token, &Auth::default(), 1);
+            let _ = Tokens::signed(Arc::clone(&JWT), FIRST_GROUP, Duration::from_secs(1)).identify(
+                token,
+                &Auth::default(),
+                1,
+            );
         }
         Some((1, content)) => {
             let mut parts = content.splitn(2, |byte| *byte == 0);
             let (header, claims) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-            let _ = Tokens::signed(Arc::clone(&JWT), FIRST_GROUP).identify(
+            let _ = Tokens::signed(Arc::clone(&JWT), FIRST_GROUP, Duration::from_secs(1)).identify(
                 sign(header, claims).as_bytes(),
                 &Auth::default(),
                 1,
