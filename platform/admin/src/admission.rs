@@ -36,7 +36,7 @@ pub struct Admission {
     /// The caller's identity, or the error for an invalid token. As in etcd, that error is reported only if
     /// the identity is needed, and only after the request was validated.
     pub principal: Result<Principal, ApiError>,
-    /// See [`protection::Cleared`].
+    /// True if the caller is known to be `root`, or to stand for it. See [`protection`].
     pub is_cleared: bool,
 }
 

@@ -5,6 +5,9 @@
 //! WebSockets. So the requests of other pages are refused, unlike in etcd. With DNS rebinding, an attacker's
 //! host name resolves to this member, and the attacker's page has the same origin. So a page counts as the
 //! member's own only under an address, `localhost`, or a name from the member's configuration.
+//!
+//! Such a page sends no `Origin` with a `GET`. Programs may use any name, so that request is refused only if it
+//! has a browser's headers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -71,6 +74,33 @@ impl Pages {
         let mut origins = request.headers().get_all(header::ORIGIN).iter();
         origins.all(|origin| self.is_named(origin) || self.is_own(request, origin))
     }
+
+    /// Returns true if a browser reads more than health, version or console under a name that a stranger may
+    /// have made to lead here.
+    fn may_be_rebound(&self, request: &Request) -> bool {
+        let headers = request.headers();
+        // A page can replace these headers, but not remove them.
+        let is_browser = headers.contains_key(header::ACCEPT_LANGUAGE)
+            || headers.get(header::USER_AGENT).is_some_and(|it| it.as_bytes().starts_with(b"Mozilla/"));
+        // Browsers send `Sec-Fetch-Mode` only to loopback and over TLS, which a proxy may have ended. A page
+        // cannot forge it.
+        let is_in_the_clear =
+            request.extensions().get::<InTheClear>().is_some() && !headers.contains_key("sec-fetch-mode");
+        let host = host(request.uri(), headers);
+        let is_at_host =
+            |origin: &String| origin.split_once("://").is_some_and(|it| without_port(it.1) == host);
+        let folder = request.uri().path().split('/').nth(1).unwrap_or_default();
+        is_browser
+            && is_in_the_clear
+            && !["", "console", "health", "livez", "readyz", "version"].contains(&folder)
+            && !self.is_own_host(host)
+            && !self.origins.iter().any(is_at_host)
+    }
+}
+
+fn refuse_host() -> Response {
+    let why = "A browser must use the member's address, one of its own names, or a name that --cors has.\n";
+    (StatusCode::FORBIDDEN, why).into_response()
 }
 
 fn refuse_page() -> Response {
@@ -109,6 +139,12 @@ pub async fn check_call(State(pages): State<Arc<Pages>>, request: Request, next:
     if pages.may_call(&request) { next.run(request).await } else { refuse_page() }
 }
 
+/// Refuses pages under a stranger's name. This is a middleware for the ports for metrics, which send no CORS
+/// headers, and so cannot be read by other pages.
+pub async fn check_reader(State(pages): State<Arc<Pages>>, request: Request, next: Next) -> Response {
+    if pages.may_be_rebound(&request) { refuse_host() } else { next.run(request).await }
+}
+
 /// Middleware for plain HTTP: refuses requests with a disallowed host or origin, and adds the CORS headers.
 pub async fn check(State(pages): State<Arc<Pages>>, request: Request, next: Next) -> Response {
     let host = host(request.uri(), request.headers());
@@ -122,6 +158,9 @@ pub async fn check(State(pages): State<Arc<Pages>>, request: Request, next: Next
     }
     if !pages.may_call(&request) {
         return refuse_page();
+    }
+    if !request.headers().contains_key(header::ORIGIN) && pages.may_be_rebound(&request) {
+        return refuse_host();
     }
     let origin = request.headers().get(header::ORIGIN).filter(|origin| pages.is_named(origin)).cloned();
     let mut response = match *request.method() {

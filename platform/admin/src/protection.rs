@@ -6,34 +6,69 @@
 //! [`Reach`] has no such data. A client that can change the cluster's users or members can become `root`, so
 //! those calls reach all data.
 //!
-//! A group that does not answer counts as having a login.
+//! A group that does not answer counts as having a login. A client decides when its request is complete, so
+//! what was true when a call began is checked again then.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use axum::body::Body;
+use http_body_util::BodyExt;
 use quorate_api::ApiError;
+use quorate_api::rpc::Call;
 use quorate_kv::GroupKind;
 use quorate_node::{Cluster, Task};
+use tokio::time::Instant;
+use tokio_stream::StreamExt;
 
-use crate::{Reach, Registry};
+use crate::{Reach, Registry, Route};
+
+/// A request that is complete this soon after its check is not checked again.
+const MAX_CHECK_AGE: Duration = Duration::from_millis(20);
 
 /// Returns false only if the group with this id is known to have no login. Without an id, that must hold for
 /// all groups of the service, also those in the trash.
 pub type HasLogin = for<'a> fn(&'a Arc<Cluster>, Option<u32>) -> Task<'a, bool>;
 
-/// The extension of a call that has shown the admin token, or has come while authentication was on.
+/// The extension of a call that has shown the admin token, or a certificate of `root`.
 #[derive(Clone, Copy, Debug)]
 pub struct Cleared;
 
-/// Checks a call that is not [`Cleared`], before its handler runs.
+/// The extension of another call that has begun while authentication was on. It is cleared if that is still on at
+/// its admission, and the caller is `root`.
+#[derive(Clone, Copy, Debug)]
+pub struct Unchecked(pub Reach);
+
+/// Checks a call that is neither [`Cleared`] nor [`Unchecked`], before its handler runs.
 ///
 /// # Errors
 /// Fails if the call could reach data that has a login.
-pub async fn check_route(registry: &Registry, cluster: &Arc<Cluster>, reach: Reach) -> Result<(), ApiError> {
-    match reach {
-        Reach::Nothing | Reach::Named => Ok(()),
-        Reach::Any => check_groups(registry, cluster, None).await,
-        Reach::Logins => Err(ApiError::NeedsAdminToken),
+pub async fn check_call(
+    registry: &'static Registry,
+    cluster: &Arc<Cluster>,
+    route: &Route,
+    mut call: Call,
+) -> Result<Call, ApiError> {
+    match route.reach {
+        Reach::Nothing | Reach::Named => return Ok(call),
+        Reach::Any => check_groups(registry, cluster, None).await?,
+        Reach::Logins => return Err(ApiError::NeedsAdminToken),
     }
+    // These streams fill an empty keyspace, and may bring a login themselves.
+    if route.has_late_outcome {
+        return Ok(call);
+    }
+    let checked = Instant::now();
+    let cluster = Arc::clone(cluster);
+    let check_again = tokio_stream::once(cluster).then(move |cluster| async move {
+        if checked.elapsed() <= MAX_CHECK_AGE { Ok(()) } else { check_groups(registry, &cluster, None).await }
+    });
+    let refusal = check_again.filter_map(|result| Some(Err(result.err()?.status())));
+    // A handler is called only after the end of its request.
+    call.request = call
+        .request
+        .map(|body| tonic::body::Body::new(Body::from_stream(body.into_data_stream().chain(refusal))));
+    Ok(call)
 }
 
 /// Checks that a call which is not [`Cleared`] may reach one group, or with `None` all.

@@ -24,7 +24,7 @@ pub enum Reach {
     Named,
     /// Any that the cluster has now.
     Any,
-    /// Also data that does not exist yet, because the method creates or removes logins.
+    /// Also data that does not exist yet, because the method creates logins, or takes a stream of requests.
     Logins,
 }
 

@@ -103,6 +103,12 @@ impl Observations {
 
 pub struct Events(pub Service);
 
+/// Returns true if the event can name objects, access keys, or the keys and users of a keyspace or cache.
+fn is_about_protected_data(event: &ClusterEvent) -> bool {
+    ["object ", "key ", "cache command"].iter().any(|action| event.action.starts_with(action))
+        || event.detail.starts_with("in keyspace ")
+}
+
 #[async_trait]
 impl pb::events_server::Events for Events {
     async fn event_list(&self, request: Request<pb::EventListRequest>) -> RpcResult<pb::EventListResponse> {
@@ -121,6 +127,8 @@ impl pb::events_server::Events for Events {
         let events = newest.filter(|(number, _)| *number > request.after).map(|(number, event)| {
             let ClusterEvent { time_ms, member, user, address, action, detail, is_uncertain, nonce: _ } =
                 event.clone();
+            let is_hidden = !caller.admission().is_cleared && is_about_protected_data(event);
+            let [user, detail] = if is_hidden { Default::default() } else { [user, detail] };
             pb::ClusterEvent {
                 number,
                 time_ms,

@@ -89,7 +89,7 @@ const BACKUPS: &[Route] = &[
         detail!(|it: pb::BucketRestoreRequest| (it.step() == BUCKET_BEGINS).then(|| it.bucket.clone())),
     ),
     Route::new("BlobsMissing", ""),
-    Route::new("BlobRestore", ""),
+    Route::new("BlobRestore", "").reach(Reach::Logins),
     Route::new("BucketLosses", ""),
     Route::new("TopicsPlan", "").open(),
     Route::new("OffsetsSave", "").open(),
@@ -111,7 +111,7 @@ const BALANCING: &[Route] = &[
         .event("balance", detail!(|it: pb::BalancingLimitRequest| format!("rate={}", it.rate_bytes))),
 ];
 
-const EVENTS: &[Route] = &[Route::new("EventList", "events/list").open().for_learners()];
+const EVENTS: &[Route] = &[Route::new("EventList", "events/list").reach(Reach::Named).for_learners()];
 
 const ENROLLMENT: &[Route] = &[
     Route::new("AuthorityGet", "cluster/authority").need(Need::Nothing),

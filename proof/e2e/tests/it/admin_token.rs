@@ -1,11 +1,15 @@
 //! The admin token in a member's data directory, which stands for `root` while authentication is off.
 
 use std::process::Output;
+use std::time::Duration;
 
+use prost::Message;
+use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::cluster::{ADMIN_TOKEN_VARIABLE, bare};
 use quorate_harness::{Cluster, Process, Setup, TIMEOUT, process};
 
 use crate::common::program;
+use crate::http::Exchange;
 
 /// Runs a command at a member, with the `admin.env` of the member `of`, or as a stranger.
 fn run(cluster: &Cluster, at: usize, of: Option<usize>, line: &str) -> Output {
@@ -53,4 +57,41 @@ fn a_backup_of_protected_data_needs_the_token_of_the_member_that_is_asked() {
         assert!(output.status.success(), "{output:?}");
     }
     assert_refused(run(&cluster, 0, Some(0), "keyspace delete t"), "user name is empty");
+}
+
+#[test]
+fn a_call_that_is_held_back_is_judged_when_it_is_complete() {
+    let cluster = Cluster::start(Setup::new(program(), 1).flag("--bcrypt-cost=4"));
+    let ok = |line: &str| cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT);
+    for line in ["keyspace create t", "user add root:tenant --keyspace t", "user add root:secret"] {
+        ok(line);
+    }
+    for (before, meanwhile) in
+        [("auth status", "auth enable --keyspace t"), ("auth enable", "auth disable --user root:secret")]
+    {
+        ok(before);
+        let message = pb::AuthRoleAddRequest { name: "intruder".into() }.encode_to_vec();
+        let body = [&[0, 0, 0, 0, message.len() as u8], &message[..]].concat();
+        let headers = format!("Content-Type: application/grpc\r\nContent-Length: {}\r\n", body.len());
+        let mut call =
+            Exchange::begin(&cluster.endpoint(0), "POST /etcdserverpb.Auth/RoleAdd", &headers, b"");
+        // Nothing tells a client that the member has seen the headers.
+        std::thread::sleep(Duration::from_millis(300));
+        ok(meanwhile);
+        call.send(&body);
+        let answer = call.finish();
+        assert!(answer.header("grpc-message").contains("admin%20token"), "after {meanwhile}: {answer:?}");
+        assert!(!cluster.ok(0, &["role", "list"]).contains("intruder"));
+    }
+}
+
+#[test]
+fn events_name_protected_data_only_to_the_operator() {
+    let cluster = Cluster::start(Setup::new(program(), 1).flag("--bcrypt-cost=4"));
+    for line in ["keyspace create t", "user add private:secret --keyspace t"] {
+        cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT);
+    }
+    assert!(cluster.ok(0, &["events"]).contains("private"));
+    let events = String::from_utf8(run(&cluster, 0, None, "events").stdout).expect("text");
+    assert!(events.contains("user add") && !events.contains("private"), "{events}");
 }

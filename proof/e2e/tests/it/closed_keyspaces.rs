@@ -321,8 +321,10 @@ async fn a_member_that_has_missed_the_closing_serves_no_relayed_call() {
     cluster.retry(&[relay], &words("put k v --keyspace t"), TIMEOUT);
     let id = u64::from_str_radix(&cluster.id(leader, leader), 16).expect("an id");
     proxies.set((id, holder), |rule| rule.cut = true);
-    let closing = said(&cluster, leader, "auth enable --all-keyspaces --command-timeout 60s");
-    assert!(closing.contains("Not confirmed by") && closing.contains(&format!("m{holder}")), "{closing}");
+    let closing = cluster.run(&[leader], &words("auth enable --all-keyspaces --command-timeout 60s"));
+    let why = String::from_utf8_lossy(&closing.stderr);
+    assert!(!closing.status.success() && why.contains("is not yet in effect for t,"), "{why}");
+    assert!(why.contains(&format!("returns: m{holder}.")), "{why}");
     wait_until!(said(&cluster, relay, "get k").contains(NO_USER), TIMEOUT, "authentication is off");
     let stranger = cluster.raw(relay).with_keyspace("t");
     assert_ne!(text(stranger.call(raw::range("k", "")).await), "ok");

@@ -147,6 +147,30 @@ fn foreign_pages_are_refused() {
 }
 
 #[test]
+fn a_browser_reads_nothing_under_a_strangers_host_name() {
+    let (office, port) = (Office::new(), free_ports(2));
+    let [endpoint, metrics] = [port, port + 1].map(|port| format!("http://127.0.0.1:{port}"));
+    let flags = ["--cors=http://listed.example.org:81".into(), format!("--listen-metrics-urls={metrics}")];
+    let _member = office.serve(port, &endpoint, &flags);
+    for (at, path) in [(&endpoint, "/metrics"), (&endpoint, "/api/queues"), (&metrics, "/metrics")] {
+        let is_refused =
+            |host, headers| ask(at, &format!("GET http://{host}{path}"), headers, b"").status == 403;
+        for browser in ["Accept-Language: \r\n", "User-Agent: Mozilla/5.0\r\n"] {
+            assert!(is_refused("rebound.example.org", browser), "{at}{path} {browser}");
+            assert!(
+                !is_refused("127.0.0.1", browser) && !is_refused("listed.example.org", browser),
+                "{path}"
+            );
+            assert_eq!(ask(at, "GET /health", browser, b"").status, 200);
+        }
+        // The second program is Node's `fetch`.
+        for program in ["", "Accept-Language: *\r\nSec-Fetch-Mode: cors\r\n"] {
+            assert!(!is_refused("rebound.example.org", program), "{at}{path} {program}");
+        }
+    }
+}
+
+#[test]
 fn web_pages_are_served_by_origin_and_host_name() {
     let (office, port) = (Office::new(), free_ports(1));
     let endpoint = format!("http://127.0.0.1:{port}");

@@ -19,10 +19,12 @@ const QUEUES: &[Route] = &[
         detail!(|it: pb::VirtualHostCreateRequest| with_settings(&it.name, it.settings)),
     ),
     Route::new("VirtualHostList", "vhost/list").need(Need::User),
-    Route::new("VirtualHostSet", "vhost/set").withdraws_groups()
+    Route::new("VirtualHostSet", "vhost/set")
+        .withdraws_groups()
         .open()
         .event("vhost set", detail!(|it: pb::VirtualHostSetRequest| with_settings(&it.name, it.settings))),
-    Route::new("VirtualHostDelete", "vhost/delete").withdraws_groups()
+    Route::new("VirtualHostDelete", "vhost/delete")
+        .withdraws_groups()
         .open()
         .event("vhost delete", detail!(|it: pb::VirtualHostDeleteRequest| it.name.clone())),
     Route::new("VirtualHostSave", "vhost/save").open(),

@@ -144,10 +144,12 @@ const KEYSPACES: &[Route] = &[
         .open()
         .event("keyspace create", detail!(|it: pb::KeyspaceCreateRequest| keyspace(&it.name, it.settings))),
     Route::new("KeyspaceList", "keyspace/list").open(),
-    Route::new("KeyspaceSet", "keyspace/set").withdraws_groups()
+    Route::new("KeyspaceSet", "keyspace/set")
+        .withdraws_groups()
         .reach(Reach::Named)
         .event("keyspace set", detail!(|it: pb::KeyspaceSetRequest| keyspace(&it.name, it.settings))),
-    Route::new("KeyspaceDelete", "keyspace/delete").withdraws_groups()
+    Route::new("KeyspaceDelete", "keyspace/delete")
+        .withdraws_groups()
         .reach(Reach::Named)
         .event("keyspace delete", detail!(|it: pb::KeyspaceDeleteRequest| it.name.clone())),
     Route::new("KeyspaceMove", "keyspace/move").reach(Reach::Named).event(

@@ -43,7 +43,7 @@ use axum::Router;
 use axum::extract::Request;
 use futures_util::FutureExt;
 use quorate_admin::audit::audited;
-use quorate_admin::protection::{self, Cleared};
+use quorate_admin::protection::{self, Cleared, Unchecked};
 use quorate_admin::withdrawal::enforced;
 use quorate_admin::{Api, Reach};
 use quorate_api::limits::max_receive_bytes;
@@ -114,28 +114,33 @@ fn dispatcher(
         let Some(route) = api.routes.iter().find(|route| route.method == call.method()) else {
             return call.unknown();
         };
-        if route.reach == Reach::Nothing || !is_for_cluster || clear(&default, &mut call.request) {
+        if route.reach == Reach::Nothing || !is_for_cluster || mark(&default, route.reach, &mut call.request)
+        {
             return serve(route, call);
         }
         let default = Arc::clone(&default);
         let serve = Arc::clone(&serve);
         Box::pin(async move {
-            match protection::check_route(default.shared.registry, &default.cluster, route.reach).await {
-                Ok(()) => serve(route, call).await,
+            match protection::check_call(default.shared.registry, &default.cluster, route, call).await {
+                Ok(call) => serve(route, call).await,
                 Err(error) => error.status().into_http(),
             }
         })
     }
 }
 
-/// Marks a call as [`Cleared`] and returns true, if it is so. A relaying member may have marked it already.
-fn clear<B>(default: &KeyspaceReplica, request: &mut http::Request<B>) -> bool {
-    if default.authenticator.is_enabled()
+/// Marks a call as [`Cleared`] or [`Unchecked`], or returns false. A relaying member may have cleared it already.
+fn mark<B>(default: &KeyspaceReplica, reach: Reach, request: &mut http::Request<B>) -> bool {
+    if request.extensions().get::<Cleared>().is_some()
         || credentials::is_operator(default, request.headers(), request.extensions())
     {
         request.extensions_mut().insert(Cleared);
+    } else if default.authenticator.is_enabled() {
+        request.extensions_mut().insert(Unchecked(reach));
+    } else {
+        return false;
     }
-    request.extensions().get::<Cleared>().is_some()
+    true
 }
 
 /// Returns the routes of gRPC's standard services: health checks and reflection. They touch no data, so their

@@ -25,7 +25,8 @@ const CACHES: &[Route] = &[
         "cache set",
         detail!(|it: pb::CacheSetRequest, cluster| cache(&name_of(cluster, it.id), it.settings)),
     ),
-    Route::new("CacheDelete", "cache/delete").withdraws_groups()
+    Route::new("CacheDelete", "cache/delete")
+        .withdraws_groups()
         .reach(Reach::Named)
         .event("cache delete", detail!(|it: pb::CacheDeleteRequest, cluster| name_of(cluster, it.id))),
     Route::new("CacheExecute", "cache/execute")

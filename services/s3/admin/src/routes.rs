@@ -73,7 +73,7 @@ const OBJECTS: &[Route] = &[
     Route::new("ObjectHead", "files/object/head"),
     Route::new("ObjectVersionList", "files/object/version/list"),
     Route::new("ObjectVersionRead", "files/object/version/read"),
-    Route::new("ObjectPut", "files/object/put").event("object put", detail!()),
+    Route::new("ObjectPut", "files/object/put").reach(Reach::Logins).event("object put", detail!()),
     Route::new("ObjectDelete", "files/object/delete")
         .write()
         .event("object delete", detail!(|it: pb::ObjectDeleteRequest| format!("{}/{}", it.bucket, it.key))),

@@ -46,7 +46,11 @@ impl Auth {
             Action::Enable { all_keyspaces } => {
                 // Close the keyspaces first: once authentication is on, that call would need a login.
                 if all_keyspaces {
-                    set_access(context, Access::Closed).await?;
+                    match set_access(context, Access::Closed).await {
+                        // Stopping here would report success in part, with authentication still off.
+                        Err(error) if error.says("the change is made") => {}
+                        result => result?,
+                    }
                 }
                 let enable = pb::AuthEnableRequest {};
                 let answer = match client.write(&enable).await {

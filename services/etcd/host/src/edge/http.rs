@@ -51,7 +51,9 @@ pub fn app(group: &Arc<KeyspaceReplica>, content: PortKind) -> App {
         PortKind::Clients if has_http_ports => calls().fallback(only_grpc),
         PortKind::Clients => calls().merge(plain(group)).fallback(not_found),
         PortKind::Http => plain(group).fallback(not_found),
-        PortKind::Metrics => observation(group, true).fallback(not_found),
+        PortKind::Metrics => observation(group, true)
+            .layer(from_fn_with_state(Pages::new(&group.node.config), pages::check_reader))
+            .fallback(not_found),
     };
     match group.default_keyspace() {
         Some(_) => app.layer(from_fn_with_state(Arc::clone(group), closing::resolve)),

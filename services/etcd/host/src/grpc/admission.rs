@@ -13,8 +13,8 @@ use std::time::Duration;
 use http::{Extensions, HeaderMap, HeaderName};
 use parking_lot::RwLockReadGuard;
 pub use quorate_admin::Admission;
-use quorate_admin::audit;
-use quorate_admin::protection::Cleared;
+use quorate_admin::protection::{Cleared, Unchecked};
+use quorate_admin::{Reach, audit};
 use quorate_api::ApiError;
 use quorate_api::convert::Answering;
 use quorate_api::limits::check_write_size;
@@ -224,7 +224,19 @@ impl Service {
         if requires_leader && self.group.replica.leadership.leader().is_none() {
             return Err(ApiError::NoLeader);
         }
-        let principal = self.group.identify(|| credentials::of(headers, extensions));
+        let mut principal = self.group.identify(|| credentials::of(headers, extensions));
+        let mut is_cleared = extensions.get::<Cleared>().is_some();
+        if let Some(Unchecked(reach)) = extensions.get() {
+            let auth = self.group.authenticator.auth();
+            let as_root = match auth.is_enabled() {
+                true => Need::Root.check(&principal, &auth),
+                false => Err(ApiError::NeedsAdminToken),
+            };
+            is_cleared = as_root.is_ok();
+            if *reach != Reach::Named {
+                principal = as_root.and(principal);
+            }
+        }
         let timeout = client_timeout(headers);
         let call_ends = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         Ok(Admission {
@@ -232,7 +244,7 @@ impl Service {
             call_ends,
             requires_leader,
             principal,
-            is_cleared: extensions.get::<Cleared>().is_some(),
+            is_cleared,
         })
     }
 

@@ -106,7 +106,7 @@ impl Caller<'_> {
         {
             return Err(ApiError::TooManyRequests);
         }
-        if !self.admission().is_cleared {
+        if !auth.is_enabled() {
             return self.check_login(route.id()).await;
         }
         let has_users = self.as_node().has_own_users(&route).await.ok_or(ApiError::KeyspaceUnreachable)?;
