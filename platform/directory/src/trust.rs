@@ -33,9 +33,6 @@ pub struct Trust {
     /// The revoked public keys. A renewed certificate keeps its key, so a serial number would not suffice.
     pub revoked: BTreeMap<Fingerprint, Revocation>,
     pub rotation: Option<Rotation>,
-    /// The public keys of each member's own certificates, as of its last confirmation. Their connections
-    /// outlast the authority that had signed them.
-    pub member_keys: BTreeMap<u64, Vec<Fingerprint>>,
     /// How many of the removed members have left no usable key of the authority behind.
     pub settled_removals: u64,
 }
@@ -94,7 +91,6 @@ pub enum TrustChange {
         authority: Fingerprint,
         stage: Stage,
         member: u64,
-        keys: Vec<Fingerprint>,
     },
     /// Ends this stage.
     Advance {
@@ -107,7 +103,7 @@ pub enum TrustChange {
     },
 }
 
-layout!(struct Trust { tokens, revoked, rotation, member_keys, settled_removals });
+layout!(struct Trust { tokens, revoked, rotation, settled_removals });
 layout!(struct IssuedToken { user, created_seconds, expires_seconds });
 layout!(struct Revocation { name, revoked_seconds });
 layout!(struct Rotation { authority, stage, is_finishing, confirmed, removals });
@@ -119,7 +115,7 @@ layout!(enum TrustChange "trust: unknown change" {
     4 => Reinstate(key),
     5 => Begin { authority, removals },
     6 => Finish { authority },
-    7 => Confirm { authority, stage, member, keys },
+    7 => Confirm { authority, stage, member },
     8 => Advance { authority, stage },
     9 => Erased { removals },
 });
@@ -159,10 +155,9 @@ impl Trust {
                     rotation.is_finishing = true;
                 }
             }
-            TrustChange::Confirm { authority, stage, member, keys } => {
+            TrustChange::Confirm { authority, stage, member } => {
                 if let Some(rotation) = self.rotation_at(authority, *stage) {
                     rotation.confirmed.insert(*member);
-                    self.member_keys.insert(*member, keys.clone());
                 }
             }
             TrustChange::Advance { authority, stage } => self.advance(authority, *stage),
@@ -188,14 +183,13 @@ impl Trust {
 
     fn advance(&mut self, authority: &Fingerprint, stage: Stage) {
         let Some(rotation) = self.rotation_at(authority, stage) else { return };
-        let confirmed = core::mem::take(&mut rotation.confirmed);
+        rotation.confirmed.clear();
         match stage {
             Stage::Trusting => rotation.stage = Stage::Signing,
             Stage::Signing => rotation.stage = Stage::Retiring,
             Stage::Retiring => {
                 let removals = rotation.removals;
                 self.settled_removals = self.settled_removals.max(removals);
-                self.member_keys.retain(|member, _| confirmed.contains(member));
                 self.rotation = None;
             }
         }

@@ -6,6 +6,7 @@
 //! example because a certificate has been replaced but its key has not.
 
 use std::fmt;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,6 +27,8 @@ struct State<T> {
     /// A fingerprint of each source file, taken at the last attempt to load `value` from them.
     seen: Vec<Option<Stamp>>,
     value: Arc<T>,
+    /// True if that attempt could not read a file that exists. The cause may pass without a change of it.
+    has_read_failed: bool,
 }
 
 /// A fingerprint that differs after any change of a file: inode, size, and the time of the last change in
@@ -51,19 +54,28 @@ impl<T> Renewed<T> {
         // read.
         let seen = files.iter().map(|path| stamp(path)).collect();
         let value = Arc::new(load()?);
-        Ok(Renewed { files, load: Box::new(load), state: Mutex::new(State { seen, value }) })
+        Ok(Renewed {
+            files,
+            load: Box::new(load),
+            state: Mutex::new(State { seen, value, has_read_failed: false }),
+        })
     }
 
     pub fn get(&self) -> Arc<T> {
         let seen: Vec<_> = self.files.iter().map(|path| stamp(path)).collect();
         let mut state = self.state.lock();
-        if state.seen != seen {
+        let has_changed = state.seen != seen;
+        if has_changed || state.has_read_failed {
             state.seen = seen;
-            match (self.load)() {
+            let loaded = (self.load)();
+            state.has_read_failed =
+                matches!(&loaded, Err(TlsError::Read { error, .. }) if error.kind() != ErrorKind::NotFound);
+            match loaded {
                 Ok(value) => {
                     tracing::info!(files = ?self.files, "TLS files have changed and are in force");
                     state.value = Arc::new(value);
                 }
+                Err(_) if !has_changed => {}
                 Err(error) => {
                     tracing::warn!(
                         "TLS files have changed and cannot be used; the old ones stay in force: {error}"
@@ -109,5 +121,18 @@ mod tests {
         std::fs::write(&new, "33").expect("written");
         std::fs::rename(&new, &path).expect("renamed");
         assert_eq!(*number.get(), 33);
+    }
+
+    #[test]
+    fn a_read_that_has_failed_is_repeated() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let results = Mutex::new(vec![Ok(2), Err(ErrorKind::OutOfMemory), Ok(1)]);
+        let load = move || {
+            let result = results.lock().pop().expect("no further read");
+            result.map_err(|kind| TlsError::Read { path: PathBuf::new(), error: kind.into() })
+        };
+        let number = Renewed::new(vec![file.path().into()], load).expect("a number");
+        std::fs::write(&file, "changed").expect("written");
+        assert_eq!([(); 3].map(|()| *number.get()), [1, 2, 2]);
     }
 }

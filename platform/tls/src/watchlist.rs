@@ -10,17 +10,28 @@
 //!
 //! The last check is made for the time of the handshake, so that neither expiry nor renewal ends a
 //! connection.
+//!
+//! Members keep their connections when the authority is replaced. But a copy of a member's disk has the same
+//! certificate and key, so they are told apart by a [`Binding`], for which the real member
+//! [vouches](Watchlist::vouch).
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Weak};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use rustls::Connection;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::authority::issuing_member;
 use crate::certificate::{common_name, key_fingerprint};
 use crate::verify::Recheck;
+
+/// A value that both ends of a connection have, and no other connection (RFC 9266).
+pub type Binding = Vec<u8>;
+
+const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
+const BINDING_BYTES: usize = 32;
 
 /// A connection that another thread can end.
 pub trait Close: Send + Sync {
@@ -48,6 +59,7 @@ pub struct Presented {
     at: UnixTime,
     key: Vec<u8>,
     issuer: Option<u64>,
+    binding: Option<Binding>,
 }
 
 impl Presented {
@@ -65,7 +77,14 @@ impl Presented {
             at: UnixTime::now(),
             key,
             issuer: issuing_member(leaf),
+            binding: None,
         })
+    }
+
+    /// Records the connection's [`Binding`].
+    pub fn bound_to(self, connection: &Connection) -> Presented {
+        let binding = connection.export_keying_material(vec![0; BINDING_BYTES], BINDING_LABEL, Some(&[]));
+        Presented { binding: binding.ok(), ..self }
     }
 }
 
@@ -83,13 +102,12 @@ struct Entry {
     /// The version of the files that has last accepted it. The handshake does not count, because the files
     /// may have changed during it.
     accepted_by: Option<u64>,
+    is_vouched: bool,
 }
 
 /// What the cluster has decided. Keys are given by their [fingerprints](key_fingerprint).
 pub struct Decisions<'a> {
     pub revoked_keys: BTreeSet<Vec<u8>>,
-    /// Keys that have certificates of the current authority, so that they need no others.
-    pub vouched_keys: BTreeSet<&'a [u8]>,
     pub is_removed: &'a dyn Fn(u64) -> bool,
 }
 
@@ -109,8 +127,31 @@ impl Watchlist {
         if role == Role::Client && revoked_keys.contains(&presented.key) {
             return false;
         }
-        self.added.lock().push(Entry { presented, role, connection, accepted_by: None });
+        self.added.lock().push(Entry { presented, role, connection, accepted_by: None, is_vouched: false });
         true
+    }
+
+    /// Returns the bindings of the connections to and from `member`.
+    pub fn bindings(&self, member: u64) -> Vec<Binding> {
+        let entries = self.entries();
+        let shared = entries.iter().filter(|entry| entry.role == Role::Peer(Some(member)));
+        shared.filter_map(|entry| entry.presented.binding.clone()).collect()
+    }
+
+    /// Exempts connections from changes of the files, until the next call. `claimed` has the
+    /// [bindings](Self::bindings) that each member has with this one.
+    pub fn vouch(&self, claimed: &HashMap<u64, Vec<Binding>>) {
+        for entry in self.entries().iter_mut() {
+            let own = if let Role::Peer(Some(member)) = entry.role { claimed.get(&member) } else { None };
+            entry.is_vouched =
+                own.zip(entry.presented.binding.as_ref()).is_some_and(|(own, it)| own.contains(it));
+        }
+    }
+
+    fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
+        let mut reviewed = self.reviewed.lock();
+        reviewed.append(&mut self.added.lock());
+        reviewed
     }
 
     /// Returns true if no connection is watched, and no key is refused.
@@ -157,12 +198,64 @@ impl Entry {
         if self.role == Role::Client && decisions.revoked_keys.contains(key) {
             return Some("its certificate is revoked");
         }
-        let verifier = verifier.filter(|it| self.accepted_by != Some(it.version()))?;
-        if decisions.vouched_keys.contains(&key[..]) {
-            return None;
-        }
+        let verifier = verifier.filter(|it| !self.is_vouched && self.accepted_by != Some(it.version()))?;
         self.accepted_by = Some(verifier.version());
         let is_accepted = verifier.recheck(chain, name.as_ref(), *at);
         (!is_accepted).then_some("its certificate is revoked, or its authority is no longer trusted")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::*;
+
+    /// Files that accept no certificate.
+    struct Distrust;
+
+    impl Source for Distrust {
+        fn verifier(&self) -> Option<Arc<dyn Recheck>> {
+            Some(Arc::new(Distrust))
+        }
+    }
+
+    impl Recheck for Distrust {
+        fn version(&self) -> u64 {
+            1
+        }
+
+        fn recheck(&self, _: &[CertificateDer<'_>], _: Option<&ServerName<'_>>, _: UnixTime) -> bool {
+            false
+        }
+    }
+
+    impl Close for AtomicBool {
+        fn close(&self) {
+            self.store(true, Ordering::SeqCst);
+        }
+    }
+
+    #[test]
+    fn only_a_connection_that_its_member_claims_outlasts_the_authority() {
+        let watchlist = Watchlist::default();
+        let [two, three] = [2, 3].map(|member| Role::Peer(Some(member)));
+        let connections = [(two, 1), (two, 2), (three, 3), (Role::Peer(None), 4), (Role::Client, 5)];
+        let closed = connections.map(|(role, binding)| {
+            let presented = Presented::new(Arc::new(Distrust), &[vec![0].into()], None).expect("a chain");
+            let is_closed = Arc::new(AtomicBool::new(false));
+            let presented = Presented { binding: Some(vec![binding]), ..presented };
+            assert!(watchlist.add(presented, role, Arc::downgrade(&is_closed) as _));
+            is_closed
+        });
+        let review = || {
+            watchlist.review(&Decisions { revoked_keys: BTreeSet::new(), is_removed: &|_| false });
+            closed.each_ref().map(|it| it.load(Ordering::SeqCst))
+        };
+        assert_eq!(watchlist.bindings(2), [[1], [2]]);
+        watchlist.vouch(&[(2, vec![vec![1], vec![3], vec![4], vec![5]])].into());
+        assert_eq!(review(), [false, true, true, true, true]);
+        watchlist.vouch(&HashMap::new());
+        assert_eq!(review(), [true; 5]);
     }
 }

@@ -1,8 +1,9 @@
 //! Renews a member's certificates, and reports when those in use expire.
 //!
 //! A member signs its certificates itself, so renewing needs no other member, and one that was off beyond
-//! their expiry just starts. A certificate is renewed when a third of its lifetime has passed, when
-//! another authority signs, and with a new key when the old one is revoked.
+//! their expiry just starts. A certificate is renewed when a third of its lifetime has passed. It gets a new
+//! key when the old one is revoked, and when another authority signs: certificates are public, so a copy of
+//! the disk would otherwise have the key to the new ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +58,7 @@ impl Issuer {
             hosts,
         };
         let subject = issuer.member_subject().lasting(settings.lifetime.min(PROVISIONAL_LIFETIME));
-        match issuer.authorities().signer().issue(&subject, 0, &folder.member()) {
+        match issuer.issue(&subject, 0, &folder.member()) {
             Err(error @ TlsError::Write { .. }) if folder.member().cert_file.exists() => {
                 tracing::warn!("the member starts with its old certificate: {error}")
             }
@@ -82,10 +83,13 @@ impl Issuer {
         Ok(())
     }
 
-    /// Returns the keys of the member's certificates.
-    pub fn keys(&self) -> Vec<Fingerprint> {
-        let folder = &self.settings.folder;
-        [folder.member(), folder.admin()].iter().filter_map(key_of).collect()
+    /// Writes a certificate. It keeps its key only if the same authority has signed the last one.
+    fn issue(&self, subject: &Subject, member: u64, pair: &KeyPair) -> Result<(), TlsError> {
+        let signer = Arc::clone(self.authorities().signer());
+        if !read_certificate(&pair.cert_file).is_ok_and(|last| signer.has_signed(&last)) {
+            replace_key(pair)?;
+        }
+        signer.issue(subject, member, pair)
     }
 
     /// Writes the certificates that are due.
@@ -98,7 +102,7 @@ impl Issuer {
             } else if self.is_fresh(&pair, member) {
                 return Ok(());
             }
-            self.authorities().signer().issue(&subject.lasting(*lifetime), member, &pair)
+            self.issue(&subject.lasting(*lifetime), member, &pair)
         };
         let is_revoked = key_of(&folder.admin()).is_some_and(|key| trust.revoked.contains_key(&key));
         let own = renew(self.member_subject(), folder.member(), false);
@@ -165,4 +169,33 @@ pub fn warnings(config: &Config) -> Vec<String> {
         format!("The certificate in the {flag} of member {} {when}.", config.name)
     };
     left.filter(|(_, seconds)| *seconds < least.as_secs() as i64).map(warn).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_tls::authority::{ClusterAuthority, Folder};
+
+    use super::*;
+
+    #[test]
+    fn keys_last_as_long_as_the_authority_also_if_a_restart_interrupts_its_replacement() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let folder = Folder(directory.path().into());
+        let lifetime = Duration::from_secs(86_400);
+        let settings = AuthoritySettings { folder: folder.clone(), lifetime, hosts: Vec::new() };
+        let start = |authorities: &Authorities| {
+            authorities.save(&folder).expect("saved");
+            let issuer = Issuer::open(&Config::default(), &settings).expect("it opens");
+            issuer.try_renew(1, &Trust::default()).expect("renewed");
+            [folder.member(), folder.admin()].map(|pair| key_of(&pair).expect("a key"))
+        };
+        let [old, new] = [(); 2].map(|()| ClusterAuthority::generate().expect("an authority"));
+        let old = Authorities::from(old);
+        let both = old.trusting(new);
+        let before = start(&old);
+        assert_eq!(start(&both), before);
+        let after = start(&both.switched());
+        assert!(after.iter().all(|key| !before.contains(key)));
+        assert_eq!(start(&both.retired()), after);
+    }
 }

@@ -61,11 +61,8 @@ pub fn review_now(operations: &Operations) {
         operations.issuer.iter().for_each(|issuer| issuer.renew(cluster));
         known.clone_from(&revoked_keys);
     }
-    let members = cluster.members();
-    let vouched = directory.trust().member_keys.iter().filter(|(id, _)| members.get(**id).is_some());
     cluster.node.peers.watchlist.review(&Decisions {
         revoked_keys,
-        vouched_keys: vouched.flat_map(|(_, keys)| keys).map(Vec::as_slice).collect(),
         // A member that is removed still answers the call that has removed it.
         is_removed: &|id| id != cluster.member() && !cluster.node.peers.accepts(NodeId(id)),
     });

@@ -7,6 +7,7 @@
 //! ask for it, since a holder of the old key could pose as one. Such a holder can still join, but that shows
 //! in the table of members, and in the count of removed ones.
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use quorate_node::workers::report_failure;
 use quorate_protocol::NodeId;
 use quorate_tls::TlsError;
 use quorate_tls::authority::ClusterAuthority;
+use quorate_tls::watchlist::Binding;
 use tokio::task::spawn_blocking;
 use tonic::{Code, Status};
 
@@ -41,7 +43,24 @@ impl Interface for Offers {
     type Error = Empty;
 }
 
+/// Asks a member for the bindings of its connections with the member that has this id.
+struct Bindings;
+
+impl Interface for Bindings {
+    const PREFIX: &'static [u8] = b"\0trust-bindings";
+
+    type Request = u64;
+    type Response = Vec<Binding>;
+    type Error = Empty;
+}
+
 pub fn serve(cluster: &Arc<Cluster>) {
+    let own = Arc::clone(cluster);
+    cluster.rpc.serve::<Bindings, _>(&cluster.node.runtime, move |member| {
+        let cluster = Arc::clone(&own);
+        let bindings = move || cluster.node.peers.watchlist.bindings(member);
+        async move { spawn_blocking(bindings).await.map_err(|_| Empty {}) }
+    });
     let own = Arc::clone(cluster);
     cluster.rpc.serve::<Offers, _>(&cluster.node.runtime, move |pem| {
         let cluster = Arc::clone(&own);
@@ -57,6 +76,21 @@ pub fn serve(cluster: &Arc<Cluster>) {
             })
         }
     });
+}
+
+/// Returns the connections with this member that each other one claims. One that does not answer has to
+/// connect again.
+async fn claimed_connections(cluster: &Arc<Cluster>) -> HashMap<u64, Vec<Binding>> {
+    let members = cluster.members();
+    let others = members.iter().filter(|it| it.is_started() && it.id != cluster.member()).map(|it| it.id);
+    let calls = Vec::from_iter(others.map(|id| {
+        let caller = Arc::clone(cluster);
+        // `Rpc::call` must not be cancelled, so it runs in a task of its own.
+        let call =
+            async move { Some((id, caller.rpc.call::<Bindings>(id, &caller.member()).await.ok()?.ok()?)) };
+        cluster.node.runtime.spawn(call)
+    }));
+    join_all(calls).await.into_iter().flatten().flatten().collect()
 }
 
 /// Brings this member to the current stage, and confirms that. `offered` may be the new authority.
@@ -84,18 +118,25 @@ pub async fn follow(cluster: &Cluster, offered: Option<ClusterAuthority>) -> Res
         Stage::Signing => authorities.switched(),
         Stage::Retiring => authorities.retired(),
     };
+    let claimed = match stage {
+        Stage::Retiring => Some(claimed_connections(&operations.cluster).await),
+        _ => None,
+    };
     // The files are written even if the caller has gone, so the lock goes with them.
     let written = spawn_blocking(move || {
+        claimed.iter().for_each(|claimed| operations.cluster.node.peers.watchlist.vouch(claimed));
         issuer.adopt(authorities)?;
         issuer.try_renew(member, operations.cluster.directory().trust())?;
         revocation::review_now(&operations);
-        Ok::<_, TlsError>((issuer.keys(), turn))
+        Ok::<_, TlsError>(turn)
     });
-    let (keys, _turn) = written.await.map_err(|_| ApiError::Stopped)?.map_err(refuse)?;
+    let _turn = written.await.map_err(|_| ApiError::Stopped)?.map_err(refuse)?;
     if stage == Stage::Retiring {
-        cluster.services().iter().for_each(|service| service.end_logins());
+        for service in cluster.services() {
+            service.end_logins().await;
+        }
     }
-    change(cluster, TrustChange::Confirm { authority: authority.clone(), stage, member, keys }).await
+    change(cluster, TrustChange::Confirm { authority: authority.clone(), stage, member }).await
 }
 
 /// Offers the new authority to the members that may lack it.

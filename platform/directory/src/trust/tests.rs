@@ -25,7 +25,7 @@ fn begin(authority: u8) -> TrustChange {
 }
 
 fn confirm(authority: u8, stage: Stage, member: u64) -> TrustChange {
-    TrustChange::Confirm { authority: vec![authority], stage, member, keys: vec![vec![7]] }
+    TrustChange::Confirm { authority: vec![authority], stage, member }
 }
 
 fn next_step(trust: &Trust) -> Option<TrustChange> {

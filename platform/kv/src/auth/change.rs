@@ -67,7 +67,7 @@ pub enum AuthChange {
         /// The auth revision at which the host verified the client's password.
         revision: u64,
     },
-    /// Makes all members forget a token. Requires level 8.
+    /// Makes all members forget a token, or every token if it is empty. Requires level 8.
     LogOut {
         token: Secret,
     },

@@ -105,7 +105,9 @@ pub trait Service: Any + Send + Sync {
     }
 
     /// Forgets the tokens of logins, which the logs of former members have, too. Their clients log in again.
-    fn end_logins(&self) {}
+    fn end_logins(&self) -> Task<'_, ()> {
+        Box::pin(async {})
+    }
 
     /// Deletes the garbage of the service's groups now, ahead of a sweep of the buckets. Returns false if a
     /// group does not answer.

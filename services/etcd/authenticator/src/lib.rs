@@ -102,6 +102,7 @@ impl Authenticator {
                 self.tokens.remember(token, name, auth.revision(), now_ms);
                 return false;
             }
+            (AuthChange::LogOut { token }, _) if token.0.is_empty() => self.tokens.forget_all(),
             (AuthChange::LogOut { token }, _) => self.tokens.end(&token.0, now_ms),
             _ => self.replace(auth),
         }

@@ -210,11 +210,13 @@ impl Service for EtcdService {
         self.ports.lock().as_ref().map_or(0, |(ports, _)| ports.sockets())
     }
 
-    fn end_logins(&self) {
+    fn end_logins(&self) -> Task<'_, ()> {
         let replicas = self.cluster.replicas();
         let keyspaces =
             replicas.iter().filter_map(|replica| self.cluster.host::<KeyspaceReplica>(replica.id));
-        keyspaces.for_each(|keyspace| keyspace.authenticator.tokens.forget_all());
+        let issuers = keyspaces.filter(|keyspace| keyspace.authenticator.is_enabled());
+        let ends = Vec::from_iter(issuers.map(|keyspace| async move { keyspace.end_logins().await }));
+        Box::pin(async { _ = futures_util::future::join_all(ends).await })
     }
 
     fn memory_of_groups(&self) -> Vec<(GroupId, u64)> {

@@ -105,7 +105,9 @@ impl Rotate {
         let status = context.until_moved(await_members(&context.without_end(), &next)).await?;
         match status.next.is_empty() {
             true => eprintln!(
-                "Keep a copy of the new tls/ca-key.pem and tls/ca.pem. Clients need only that ca.pem."
+                "Keep a copy of the new tls/ca-key.pem and tls/ca.pem. Clients need only that ca.pem.\n\
+                 If a disk is lost or stolen, now run `quorate app rotate` for each application, and replace \
+                 other\naccess keys of S3, the passwords and the master key."
             ),
             false => eprintln!("Give every client the new ca.pem, which `quorate authority bundle` prints."),
         }

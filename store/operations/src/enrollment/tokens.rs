@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use quorate_admin::Caller;
 use quorate_api::proto::quorate as pb;
 use quorate_config::Url;
-use quorate_kv::Principal;
 use quorate_kv::trust::{IssuedToken, Trust, TrustChange};
+use quorate_kv::{Principal, levels};
 use quorate_node::Cluster;
 use quorate_node::identity::unix_seconds;
 use quorate_protocol::NodeId;
@@ -21,8 +21,6 @@ use crate::token::{JoinToken, first_token_file};
 const MAX_ENDPOINTS: usize = 3;
 const MAX_TTL_SECONDS: u64 = 7 * 24 * 3600;
 const ID_BYTES: usize = 8;
-/// How often the first member waits for level 8, before it serves without.
-const LEVEL_ATTEMPTS: usize = 5;
 
 /// Returns the name by which commands and events know a token.
 pub fn id(fingerprint: &[u8]) -> String {
@@ -83,6 +81,13 @@ pub async fn create(caller: &Caller<'_>, ttl_seconds: u64) -> Result<pb::JoinTok
     }
 }
 
+/// Returns true if the cluster reaches level 8 without anybody's help, however slow its disk is.
+fn is_rising(cluster: &Cluster) -> bool {
+    let is_held =
+        cluster.read_meta(|meta| meta.maintenance.as_ref().is_some_and(|it| it.downgrade.is_some()));
+    cluster.members().iter().count() == 1 && cluster.levels().max >= levels::TRUST && is_held != Some(true)
+}
+
 /// Lists the token that `quorate init` has printed. No client is served before, so none has revoked it.
 pub async fn list_first(operations: &Operations) -> Result<(), Status> {
     let Operations { cluster, issuer: Some(issuer), .. } = operations else { return Ok(()) };
@@ -92,11 +97,10 @@ pub async fn list_first(operations: &Operations) -> Result<(), Status> {
         text => text.map_err(|error| refuse(format_args!("cannot read {}: {error}", path.display())))?,
     };
     if let Ok(token) = text.parse::<JoinToken>() {
-        for _ in 0..LEVEL_ATTEMPTS {
-            if check_level(cluster).await.is_ok() {
-                add(cluster, &token, "init".into()).await?;
-                break;
-            }
+        match check_level(cluster).await {
+            Ok(()) => add(cluster, &token, "init".into()).await?,
+            Err(error) if is_rising(cluster) => return Err(error.into()),
+            Err(_) => {}
         }
     }
     // Emptying is durable, so a power failure cannot bring back a token that is revoked later.

@@ -105,8 +105,8 @@ impl Stream {
     /// Makes the connection end once the other side's certificate is withdrawn, or `member` is removed. That
     /// also holds for the link or the tunnel that it becomes.
     pub fn watch(&mut self, watchlist: &Watchlist, member: Option<u64>) {
-        if let Some(presented) = self.presented.take() {
-            watchlist.add(presented, Role::Peer(member), Arc::downgrade(&self.socket) as _);
+        if let Some((presented, tls)) = self.presented.take().zip(self.tls.as_deref()) {
+            watchlist.add(presented.bound_to(tls), Role::Peer(member), Arc::downgrade(&self.socket) as _);
         }
     }
 

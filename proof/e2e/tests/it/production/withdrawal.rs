@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use quorate_api::metadata::ADMIN_TOKEN;
 use quorate_tls::KeyPair;
 use quorate_tls::authority::ClusterAuthority;
 use quorate_tls::issue::{Authority, Subject};
@@ -13,7 +14,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::application::{App, KINDS, Kind};
-use super::calls::{Grpc, Port, encode, method};
+use super::calls::{Port, encode, method};
 use super::machine::{CLIENT_PORT, Machine, cluster, restart, token_of};
 use super::{Result, assert_fails, await_failure, describe, items, retry};
 
@@ -144,6 +145,8 @@ fn a_removed_members_disk_opens_nothing_once_the_authority_is_replaced() {
     let disk = Disk::of(&second);
     let [forged_root, forged_member] = ["root", "quorate member"].map(|name| disk.sign(name));
     let token = token_of(&second.ok("token"));
+    // The harness gives all members the same one.
+    let admin_token = quorate_harness::cluster::ADMIN_TOKEN;
     let own = first.port(CLIENT_PORT).presenting(disk.pair("admin")).grpc().expect("a connection");
     own.call("UserList", json!({})).expect("it is root");
     let remove =
@@ -168,10 +171,47 @@ fn a_removed_members_disk_opens_nothing_once_the_authority_is_replaced() {
     assert!(is_open(&mut connect(first.port(PEER_PORT), &first.certificate("member"))));
     let stranger = first.port(CLIENT_PORT).grpc().expect("a connection");
     assert_fails(stranger.call("Join", json!({ "token": token })), "older than its authority");
+    assert_fails(first.port(CLIENT_PORT).grpc().and_then(|it| it.log_in("root", admin_token)), "failed");
+    for (header, why) in [("authorization", "invalid auth token"), (ADMIN_TOKEN, "user name is empty")] {
+        let holder = first.port(CLIENT_PORT).grpc().expect("a connection").with(header, admin_token);
+        assert_fails(holder.call("UserList", json!({})), why);
+    }
     let join = format!("join {} {}", first.address, disk.authority_flags());
     assert_fails(Machine::new().set_up(&join), "older than its authority");
     assert!(!status().contains("authority"), "{}", status());
     first.await_event("authority", "has replaced the old one");
+}
+
+#[test]
+fn a_copy_of_a_present_members_disk_opens_nothing_once_the_authority_is_replaced() {
+    let [first, second] = cluster("");
+    let disk = Disk::of(&second);
+    let copied = first.port(CLIENT_PORT).presenting(disk.pair("admin")).grpc().expect("a connection");
+    copied.call("UserList", json!({})).expect("it is root");
+    first.ok("authority rotate --now");
+    assert!(copied.call("UserList", json!({})).is_err(), "the open connection goes on");
+    for name in ["member-key", "admin-key"] {
+        let old = std::fs::read_to_string(disk.file(name)).expect("a key");
+        assert!(second.read(&format!("tls/{name}.pem")) != old, "the copy has the new certificate's {name}");
+    }
+    second.ok("put greeting hello");
+    assert!([first, second].iter().all(|it| !it.log().contains("Peer(")), "a member has lost a connection");
+}
+
+#[test]
+fn a_restart_brings_no_login_back_that_a_rotation_has_ended() {
+    let mut machines = cluster::<1>("");
+    let password = json!({ "name": "root", "password": "secret" });
+    machines[0].root().and_then(|it| it.call("UserChangePassword", password.clone())).expect("a password");
+    let login = machines[0].root().and_then(|it| it.call("Authenticate", password)).expect("a login");
+    let list_users = |machine: &Machine| {
+        let token = login["token"].as_str().expect("a token");
+        machine.port(CLIENT_PORT).grpc()?.with("authorization", token).call("UserList", json!({}))
+    };
+    list_users(&machines[0]).expect("it is valid");
+    machines[0].ok("authority rotate --now");
+    restart(&mut machines);
+    assert_fails(list_users(&machines[0]), "invalid auth token");
 }
 
 #[test]
@@ -222,7 +262,7 @@ mod long {
         machines[0].await_tolerance(1);
         let old = Disk::of(&machines[0]);
         let is_done = AtomicBool::new(false);
-        let load = |shop: App, root: Grpc| {
+        let load = |shop: App| {
             let mut sessions = KINDS.map(|kind| shop.open(kind).expect("a login"));
             while !is_done.load(Ordering::Relaxed) {
                 for (kind, session) in KINDS.into_iter().zip(&mut sessions) {
@@ -232,15 +272,13 @@ mod long {
                         *session = shop.open(kind).expect("a login");
                     }
                 }
-                root.call("UserList", json!({})).expect("the connection lasts");
                 std::thread::sleep(Duration::from_millis(20));
             }
         };
         std::thread::scope(|scope| {
             for machine in &machines {
                 let shop = shop.at(machine);
-                let root = machine.root().expect("a connection");
-                scope.spawn(move || load(shop, root));
+                scope.spawn(move || load(shop));
             }
             let rotated = machines[1].run("authority rotate").and_then(|_| {
                 let trusting_old = Port { ca_file: Some(old.file("ca")), ..machines[2].port(CLIENT_PORT) };
@@ -252,7 +290,7 @@ mod long {
             rotated.expect("rotated");
         });
         for machine in &machines {
-            assert!(!machine.log().contains("role=Peer"), "a member has lost a connection");
+            assert!(!machine.log().contains("Peer("), "a member has lost a connection");
             assert!(list_users(machine, old.pair("admin")).is_err());
             shop.at(machine).write_all("later");
         }

@@ -52,6 +52,16 @@ impl KeyspaceReplica {
             .await
     }
 
+    /// Ends the tokens of all logins. The log records that, because replaying it would bring them back. A
+    /// keyspace without a majority must not hold the caller up, so a failure is only logged.
+    pub(crate) async fn end_logins(&self) {
+        self.authenticator.tokens.forget_all();
+        let all = quorate_kv::AuthChange::LogOut { token: quorate_kv::Secret(Bytes::new()) };
+        if let Err(error) = self.propose_as_node(&Command::Auth(Box::new(all))).await {
+            tracing::warn!(keyspace = self.name(), "the end of all logins is not recorded: {error}");
+        }
+    }
+
     /// Replicates a command on behalf of `principal`, and waits until this member has applied it.
     ///
     /// # Errors
