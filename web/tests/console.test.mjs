@@ -10,7 +10,7 @@ import { fromText, spell } from "../console/bytes.js";
 import { follow } from "../console/etcd/models/follow.js";
 import { withPrefix } from "../console/ranges.js";
 import { launch } from "./chromium.mjs";
-import { ADMIN_TOKEN, dev, end, etcdctl, freePorts, members, quorate } from "./processes.mjs";
+import { ADMIN_TOKEN, AS_OPERATOR, dev, end, etcdctl, freePorts, members, quorate } from "./processes.mjs";
 
 /** @import { Browser, BrowserContext, BrowserContextOptions, Page } from "playwright-core" */
 
@@ -48,9 +48,9 @@ after(async () => {
 
 /**
  * @param {string} hash
- * @param {{ at?: string, options?: BrowserContextOptions }} [how]
+ * @param {{ at?: string, options?: BrowserContextOptions, isOperator?: boolean }} [how]
  */
-async function open(hash, { at = url, options } = {}) {
+async function open(hash, { at = url, options, isOperator = false } = {}) {
   const context = options ? await browser.newContext(options) : visitor;
   const page = await context.newPage();
   page.setDefaultTimeout(TIMEOUT);
@@ -58,6 +58,7 @@ async function open(hash, { at = url, options } = {}) {
   page.on("console", (message) => {
     if (/Content Security Policy|TrustedHTML/u.test(message.text())) errors.push(message.text());
   });
+  if (isOperator) await page.setExtraHTTPHeaders(AS_OPERATOR);
   await page.goto(`${at}/console/${hash}`);
   return page;
 }
@@ -234,7 +235,7 @@ test("a search leads to the history of a deleted key", async () => {
 });
 
 test("an object that was replaced after the question is not deleted", async () => {
-  const page = await open("#buckets");
+  const page = await open("#buckets", { isOperator: true });
   await page.getByLabel("Bucket", { exact: true }).fill("replaced");
   await click(page, "Create bucket");
   await page.getByRole("link", { name: "replaced" }).click();
@@ -279,7 +280,7 @@ test("an edit withdraws the question of its form", async () => {
 
 test("a cache's new password shows only on its own page", async () => {
   for (const name of ["left", "right"]) quorate(url, "cache", "create", name, "--memory=8MB", `--port=${await freePorts()}`);
-  const page = await open("#caches/left");
+  const page = await open("#caches/left", { isOperator: true });
   const go = async (/** @type {string} */ name) => {
     await page.evaluate((hash) => { location.hash = hash; }, `#caches/${name}`);
     await page.getByRole("button", { name: `Delete ${name}` }).waitFor();
