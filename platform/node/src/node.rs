@@ -6,16 +6,11 @@
 //! bytes.
 
 pub mod clock_lead;
-pub mod descriptors;
 pub mod disk_limits;
 pub mod disk_watch;
 pub mod events;
 pub mod groups;
-pub mod identity;
 
-pub mod founder;
-pub mod known_disks;
-pub mod level;
 pub mod log;
 pub mod log_input;
 pub mod memory;
@@ -23,7 +18,6 @@ pub mod metrics;
 pub mod peers;
 pub mod pools;
 pub mod readiness;
-pub mod removal;
 mod rewrite_budget;
 pub mod rpc;
 pub mod scrubbing;
@@ -31,13 +25,13 @@ pub mod shutdown;
 pub mod stop_signal;
 
 use std::fmt;
-use std::hash::{BuildHasher, Hasher};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_budget::Memory;
+pub use quorate_local::{descriptors, entropy, founder, identity, known_disks, level, removal};
 pub use quorate_pool::{combiner, mailbox, next_period, panics, process, threads, workers};
 
 use descriptors::Descriptors;
@@ -176,11 +170,4 @@ impl NodeContext {
     pub fn answer_timeout(&self) -> Duration {
         Duration::from_millis(self.config.election_timeout_ms.max(1_000))
     }
-}
-
-/// Returns a random number, to randomize timeouts and to number requests. A restarted member gets different
-/// numbers.
-pub fn entropy() -> u64 {
-    // The standard library seeds its hashers from the operating system.
-    std::collections::hash_map::RandomState::new().build_hasher().finish()
 }

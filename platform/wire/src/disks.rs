@@ -3,8 +3,8 @@
 //! A member's id follows from its flags, so it is the same after the loss of its disk. The disk's id is not:
 //! it is drawn when the log is created. Each member remembers the first disk with which it has heard of every
 //! other member, and sends what it knows in its [hello](crate::Hello). Two members that disagree about any
-//! disk exchange nothing else. That includes the disk of a third member: one of the two has then counted votes
-//! that contradict those of the lost disk, so their logs may differ in committed entries.
+//! disk exchange nothing else. That includes the disk of a third member: one of the two has then counted
+//! votes that contradict those of the lost disk, so their logs may differ in committed entries.
 //!
 //! A member that has never heard of a peer cannot tell its first disk from a later one. So a majority of
 //! founders with empty disks is a new cluster, until it meets a member of the former one.
@@ -47,7 +47,8 @@ impl Disks {
         self.list.iter().find(|disk| disk.member == member).map(|disk| disk.id)
     }
 
-    /// Returns the part that fits into a hello. It has the sender's disk, and the receiver's if that is known.
+    /// Returns the part that fits into a hello. It has the sender's disk, and the receiver's if that is
+    /// known.
     pub fn for_hello(&self, to: NodeId) -> Disks {
         let is_sent = |(at, disk): &(usize, &Disk)| *at < MAX_GREETED - 1 || disk.member == to;
         Disks { list: self.list.iter().enumerate().filter(is_sent).map(|(_, disk)| *disk).collect() }

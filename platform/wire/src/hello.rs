@@ -18,6 +18,8 @@
 //! refuse a hello in any other format. A member whose log is from an earlier release sends this old format
 //! as long as the cluster is at level 3.
 
+use std::fmt;
+
 use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Levels, NodeId, layout};
@@ -28,7 +30,7 @@ use crate::Disks;
 const WITHOUT_LEVELS: u32 = 3;
 
 /// The handshake: the first packet that each end sends on a connection between members.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Hello {
     /// The range of levels that the sender supports. `None` in the old format of level 3, which omits it.
     pub levels: Option<Levels>,
@@ -44,14 +46,28 @@ pub struct Hello {
     pub incarnation: u64,
     /// True if the sender knows that the receiver has been removed from the cluster.
     pub removed: bool,
-    /// The [disks](crate::disks) that the sender knows. It must be empty without `levels`, and is empty if the
-    /// sender's release is older than 0.6.
+    /// The [disks](crate::disks) that the sender knows. It must be empty without `levels`, and is empty if
+    /// the sender's release is older than 0.6.
     pub disks: Disks,
 }
 
 layout!(struct Hello {
     levels in optional_levels, protocol, cluster, from, to, incarnation, removed, disks in optional_disks
 });
+
+/// Omits `disks` while there are none, because tests compare this output with recordings of earlier levels.
+impl fmt::Debug for Hello {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct("Hello");
+        out.field("levels", &self.levels).field("protocol", &self.protocol).field("cluster", &self.cluster);
+        out.field("from", &self.from).field("to", &self.to).field("incarnation", &self.incarnation);
+        out.field("removed", &self.removed);
+        if !self.disks.is_empty() {
+            out.field("disks", &self.disks);
+        }
+        out.finish()
+    }
+}
 
 mod optional_disks {
     use super::*;
@@ -146,6 +162,13 @@ pub enum HelloError {
         "member {0:x} has another disk than before, and is refused until it starts with --replace-lost-disk"
     )]
     PeerDisk(u64),
+    /// Each knows the other with another disk, for example if the cluster was restored without one of them.
+    /// Neither has the better claim, so neither stops.
+    #[error(
+        "member {0:x} and this member have met each other with other disks, so the two have different histories: \
+         see \"A lost disk\" in the manual"
+    )]
+    BothDisks(u64),
     /// The peer knows a third member with another disk.
     #[error(
         "member {from:x} has met member {about:x} with another disk than this member has, so the two have different \
@@ -235,7 +258,9 @@ impl Hello {
     /// Fails if the two know a member with different disks, or if the peer must name its own and does not.
     pub fn check_disks(&self, known: &Disks, level: u32) -> Result<(), HelloError> {
         let from = self.from.0;
+        let is_peer_new = known.of(self.from).is_some_and(|disk| self.disks.of(self.from) != Some(disk));
         match known.disputed(&self.disks) {
+            Some(member) if member == self.to && is_peer_new => Err(HelloError::BothDisks(from)),
             Some(member) if member == self.to => Err(HelloError::OwnDisk { by: from, me: member.0 }),
             Some(member) if member == self.from => Err(HelloError::PeerDisk(from)),
             Some(member) => Err(HelloError::ThirdDisk { from, about: member.0 }),

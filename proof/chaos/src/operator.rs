@@ -1,8 +1,8 @@
 //! An operator who gives administrative commands while the faults last.
 //!
 //! Each episode has one [task](TASKS), with a keyspace of its own. The task is prepared while the cluster is
-//! healthy, gives its command once during the fault, and is completed after the recovery. The [`model`] judges
-//! what the commands and the writes between them have returned.
+//! healthy, gives its command once during the fault, and is completed after the recovery. The [`model`]
+//! judges what the commands and the writes between them have returned.
 
 mod desk;
 mod model;

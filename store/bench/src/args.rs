@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand};
 
-use super::kubernetes::Kubernetes;
+use super::kubernetes::args::Kubernetes;
 use super::load::KeyOrder;
 
 /// Measure the throughput and latency of a running cluster

@@ -1,7 +1,7 @@
 //! `quorate bench kubernetes`: the requests that kube-apiserver sends to etcd.
 
 mod apiserver;
-mod args;
+pub(crate) mod args;
 mod audit;
 pub(crate) mod pods;
 mod scan;
@@ -18,7 +18,7 @@ use crate::report::Report;
 use crate::{Bench, BenchError, prefix};
 use apiserver::ApiServer;
 pub(crate) use apiserver::Listed;
-pub(crate) use args::Kubernetes;
+use args::Kubernetes;
 pub(crate) use watchers::Delivered;
 use watchers::Watchers;
 

@@ -1,4 +1,5 @@
-//! The operator's means: commands, clients of the keyspaces that they concern, and the model that judges both.
+//! The operator's means: commands, clients of the keyspaces that they concern, and the model that judges
+//! both.
 
 use std::sync::Arc;
 use std::time::Duration;

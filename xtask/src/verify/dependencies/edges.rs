@@ -21,12 +21,13 @@ pub const EDGES: &[(&str, &[&str])] = &[
     (
         "node",
         &[
-            "blocks", "budget", "config", "detector", "disks", "group", "kv", "pool", "ports", "protocol",
-            "storage", "tls", "volumes", "wal", "wire",
+            "blocks", "budget", "config", "detector", "disks", "group", "kv", "local", "pool", "ports",
+            "protocol", "storage", "tls", "volumes", "wal", "wire",
         ],
     ),
     ("ports", &["budget", "config", "tls"]),
     ("disks", &["blocks", "config", "kv", "volumes", "wal"]),
+    ("local", &["budget", "config", "crc", "protocol", "wire"]),
     ("crc", &[]),
     ("duration", &[]),
     ("egress", &["api", "budget", "kv"]),

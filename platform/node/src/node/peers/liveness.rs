@@ -1,6 +1,7 @@
 //! Connects the links to the [failure detector](quorate_detector): reports what arrives on them, and carries
 //! out the detector's actions.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::net::Shutdown;
 use std::sync::Arc;
@@ -114,6 +115,20 @@ impl Peers {
                 groups.iter().for_each(|group| group.defer_link_reset(peer));
             }
             Action::Announce => self.links().iter().for_each(|(peer, link)| self.announce(*peer, link)),
+        }
+    }
+
+    /// Bars exactly these peers from now on.
+    pub(crate) fn set_barred(&self, peers: &BTreeSet<NodeId>) {
+        let before = self.barred.replace(peers);
+        for &peer in peers.difference(&before) {
+            let name = self.name_of(peer);
+            tracing::warn!("member {name} has missed a change, and is left out until it has caught up");
+            // A member drops its tunnels when it loses its connection.
+            self.carry_out(Action::Reconnect(peer));
+        }
+        for &peer in before.difference(peers) {
+            self.carry_out(Action::ResetLink { peer, group: None });
         }
     }
 

@@ -197,9 +197,12 @@ fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>>
     if let Some(issuer) = socket.issuing_member().map(NodeId).filter(|issuer| !peers.accepts(*issuer)) {
         return Err(removed(peers, issuer));
     }
+    // This comes first, so that the disks which a removed member knows can neither stop this one nor spread.
+    if !accepted {
+        return Err(removed(peers, theirs.from));
+    }
     match local.check(&theirs, None) {
-        Ok(()) if accepted => Ok(Some(theirs.from)),
-        Ok(()) => Err(removed(peers, theirs.from)),
+        Ok(()) => Ok(Some(theirs.from)),
         Err(HelloError::Stranger) => Ok(None),
         Err(error) => Err(io::Error::other(error)),
     }
@@ -275,29 +278,7 @@ impl InboundConnection<'_> {
                 Ok(())
             }
             Packet::SnapshotChunk(chunk) => self.take_chunk(&chunk),
-            Packet::Request { token, body } => {
-                let ask = PeerRequest::decode(&mut Reader::new(body));
-                if let Ok(PeerRequest::Condition { condition }) = ask {
-                    let condition = Reader::whole(condition).map_err(io::Error::other)?;
-                    self.peers.detector.write().on_condition(self.from, condition);
-                    return Ok(());
-                }
-                if matches!(ask, Ok(PeerRequest::InGroup { .. })) && self.peers.barred.has(self.from) {
-                    return Ok(());
-                }
-                if let Ok(ask) = &ask
-                    && ask.is_long()
-                {
-                    let (peers, from, ask) = (Arc::clone(self.peers), self.from, ask.clone());
-                    return threads::spawn(move || peers.send_answer(from, token, &answer(&peers, ask)));
-                }
-                let answer = ask.map_or(PeerResponse::Unsupported, |ask| answer(self.peers, ask));
-                // A notification gets no answer.
-                if token != UNREQUESTED {
-                    self.peers.send_answer(self.from, token, &answer);
-                }
-                Ok(())
-            }
+            Packet::Request { token, body } => self.take_request(token, body),
             Packet::Response { token, body } => {
                 let answer = Reader::whole::<PeerResponse>(body).map_err(io::Error::other)?;
                 match answer {
@@ -320,6 +301,30 @@ impl InboundConnection<'_> {
                 Err(io::Error::other(Malformed("packet: a tunnel within a connection")))
             }
         }
+    }
+
+    fn take_request(&self, token: u64, body: bytes::Bytes) -> io::Result<()> {
+        let ask = PeerRequest::decode(&mut Reader::new(body));
+        if let Ok(PeerRequest::Condition { condition }) = ask {
+            let condition = Reader::whole(condition).map_err(io::Error::other)?;
+            self.peers.detector.write().on_condition(self.from, condition);
+            return Ok(());
+        }
+        if matches!(ask, Ok(PeerRequest::InGroup { .. })) && self.peers.barred.has(self.from) {
+            return Ok(());
+        }
+        if let Ok(ask) = &ask
+            && ask.is_long()
+        {
+            let (peers, from, ask) = (Arc::clone(self.peers), self.from, ask.clone());
+            return threads::spawn(move || peers.send_answer(from, token, &answer(&peers, ask)));
+        }
+        let answer = ask.map_or(PeerResponse::Unsupported, |ask| answer(self.peers, ask));
+        // A notification gets no answer.
+        if token != UNREQUESTED {
+            self.peers.send_answer(self.from, token, &answer);
+        }
+        Ok(())
     }
 
     fn group(&self, id: GroupId) -> io::Result<Arc<dyn GroupHandle>> {

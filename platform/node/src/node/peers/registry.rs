@@ -258,7 +258,8 @@ impl Peers {
         self.links.read().get(&to).cloned()
     }
 
-    /// Sends a consensus message. It is dropped if the peer is not connected or barred, or its backlog is full.
+    /// Sends a consensus message. It is dropped if the peer is not connected or barred, or its backlog is
+    /// full.
     pub fn send_message(self: &Arc<Self>, group: GroupId, to: NodeId, message: GroupMessage) {
         match message.carries_snapshot {
             _ if self.barred.is_barred_from(to, group) => self.drop_staged_image(group, to),

@@ -1,7 +1,7 @@
 //! Keeps the [disks](quorate_wire::disks) that this member knows, in the file `disks` of its data directory.
 //!
-//! A peer's disk is in the file before any of that peer's messages is read. The file is replaced as a whole. A
-//! data directory without one is from an earlier release.
+//! A peer's disk is in the file before any of that peer's messages is read. The file is replaced as a whole.
+//! A data directory without one is from an earlier release.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -13,8 +13,8 @@ use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::{NodeId, layout};
 use quorate_wire::{Disk, Disks, Hello, HelloError};
 
-use super::entropy;
-use super::identity::Identity;
+use crate::entropy;
+use crate::identity::Identity;
 
 const FILE: &str = "disks";
 const NEW_FILE: &str = "disks.new";
@@ -43,7 +43,8 @@ impl Record {
         let is_intact =
             |(crc, body): &(&[u8; 4], &[u8])| u32::from_le_bytes(**crc) == quorate_crc::crc32c(body);
         let body = bytes.split_first_chunk().filter(is_intact).map(|(_, body)| body.to_vec());
-        let why = "the file `disks` is damaged: start once with --replace-lost-disk";
+        let why = "the file `disks` is damaged: start once with --replace-lost-disk, or delete the file if this is \
+                   the only member that is left";
         let record = body.and_then(|body| Reader::whole(body.into()).ok());
         record.map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))
     }
@@ -97,8 +98,8 @@ impl KnownDisks {
         })
     }
 
-    /// Returns true if the data directory counts as a lost disk although it has a log: a peer has refused it, or
-    /// its identity is damaged.
+    /// Returns true if the data directory counts as a lost disk although it has a log: a peer has refused it,
+    /// or its identity is damaged.
     pub fn is_lost(data_dir: &Path) -> bool {
         match Record::read(data_dir) {
             Ok(record) => record.is_some_and(|record| record.is_refused),

@@ -1,6 +1,6 @@
 //! Remembers that this member has founded a large cluster, with a release that knows observers.
 //!
-//! Such a cluster chooses five voters by itself, whereas an [upgraded](quorate_kv::VoterPolicy::Inherited)
+//! Such a cluster chooses five voters by itself, whereas an upgraded
 //! one keeps all. The replicated state cannot record the difference: it stays at the lowest level until all
 //! members have answered, and the founders may restart before that.
 
