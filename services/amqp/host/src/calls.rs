@@ -126,11 +126,16 @@ pub(crate) async fn answer(
         Request::Move { from, to, count } => {
             operator::move_messages(&host, from, to, count.min(MAX_MOVED_MESSAGES)).await.map(Response::Moved)
         }
-        Request::Import { step, bytes } => match host.import(step, bytes).await {
-            Ok(outcome) => Ok(Response::Imported(outcome)),
-            Err(ProposalError::Refused(error)) => Err(Error::Unavailable(error.to_string())),
-            Err(ProposalError::Unknown(_)) => Err(Error::OutcomeUnknown),
-        },
+        Request::Import { step, bytes } => {
+            if step.needed_level() != 0 {
+                operator::require_safeguards(&host).await?;
+            }
+            match host.import(step, bytes).await {
+                Ok(outcome) => Ok(Response::Imported(outcome)),
+                Err(ProposalError::Refused(error)) => Err(Error::Unavailable(error.to_string())),
+                Err(ProposalError::Unknown(_)) => Err(Error::OutcomeUnknown),
+            }
+        }
     }
 }
 

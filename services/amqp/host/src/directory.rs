@@ -16,7 +16,7 @@ pub const DEFAULT_NAME: &str = "default";
 
 #[derive(Debug, thiserror::Error)]
 pub enum NotCreated {
-    #[error("virtual hosts need all members at release 0.5 or a later one: see `quorate upgrade status`")]
+    #[error("virtual hosts need all members at release 0.5 or a later one: see `quorate upgrade`")]
     Level,
     #[error("{0}")]
     NoRoom(quorate_node::cluster::NoRoom),

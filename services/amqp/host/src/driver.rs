@@ -73,8 +73,6 @@ struct Driver<'a> {
     last_used: Instant,
     /// The feeds whose members were gone at the last report.
     orphans: Vec<FeedId>,
-    /// The virtual host was below the cluster's level at the last check.
-    lacks_level: bool,
 }
 
 impl<'a> Driver<'a> {
@@ -90,7 +88,6 @@ impl<'a> Driver<'a> {
             leaderless_since: None,
             last_used: Instant::now(),
             orphans: Vec::new(),
-            lacks_level: false,
         }
     }
 
@@ -129,7 +126,6 @@ impl<'a> Driver<'a> {
             sleep(PACING_INTERVAL).await;
             self.tick_if_due();
         }
-        self.lacks_level = self.lacks_level && self.host.raise_level();
         replica.orderer().propose(entries);
     }
 
@@ -143,7 +139,7 @@ impl<'a> Driver<'a> {
             Ok(block_reason) => block_reason,
             Err(why) => return self.host.feed.abandon(why),
         };
-        self.lacks_level = self.host.raise_level();
+        self.host.raise_level();
         let open_feed = self.host.feed.with(|connections| {
             connections.multiplexer.tick();
             connections.set_block_reason(block_reason);

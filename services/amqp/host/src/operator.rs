@@ -2,18 +2,23 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_amqp::Event;
 use quorate_amqp_wire::method::{BasicQos, ChannelOpen, ConfirmSelect};
 use quorate_amqp_wire::{Method, ReplyCode, ShortString};
 use quorate_queues::{Action, DefaultsChange, Message, PRECEDENCE, Reply, check_protections};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::feed::Link;
 use crate::replica::VirtualHostReplica;
 use crate::requests::{Definition, Error};
 
 const CHANNEL: u16 = 1;
+
+/// A new cluster takes a moment to reach its highest level.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
+const LEVEL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A connection with one channel.
 struct Channel {
@@ -80,7 +85,9 @@ pub async fn call(host: &Arc<VirtualHostReplica>, method: Method) -> Result<Meth
 
 /// Returns once all definitions have taken effect.
 pub async fn define(host: &Arc<VirtualHostReplica>, definitions: Vec<Definition>) -> Result<(), Error> {
-    definitions.iter().try_for_each(|definition| check(host, definition))?;
+    for definition in &definitions {
+        check(host, definition).await?;
+    }
     let mut channel = Channel::open(host).await?;
     let action = |definition| match definition {
         Definition::Method(method) => on_channel(method),
@@ -109,28 +116,32 @@ pub async fn move_messages(
     to: ShortString,
     count: u32,
 ) -> Result<u64, Error> {
-    require_safeguards(host)?;
+    require_safeguards(host).await?;
     let mut channel = Channel::open(host).await?;
     channel.link.submit([Action::Move { channel: CHANNEL, from, to, count }]);
     let Reply::Moved(moved) = channel.reply().await? else { return Err(Error::OutcomeUnknown) };
     Ok(moved.into())
 }
 
-fn require_safeguards(host: &VirtualHostReplica) -> Result<(), Error> {
-    let text = "this needs all members at release 0.6 or a later one: see `quorate upgrade status`";
+pub async fn require_safeguards(host: &VirtualHostReplica) -> Result<(), Error> {
+    let deadline = Instant::now() + LEVEL_TIMEOUT;
+    while !host.can_use_safeguards() && Instant::now() < deadline {
+        sleep(LEVEL_INTERVAL).await;
+    }
+    let text = "this needs level 8, with all members at release 0.6 or a later one: see `quorate upgrade`";
     let code = ReplyCode::PreconditionFailed as u32;
     if host.can_use_safeguards() { Ok(()) } else { Err(Error::Refused { code, text: text.into() }) }
 }
 
 /// Refuses what the virtual host would not keep to.
-fn check(host: &VirtualHostReplica, definition: &Definition) -> Result<(), Error> {
+async fn check(host: &VirtualHostReplica, definition: &Definition) -> Result<(), Error> {
     match definition {
         Definition::Method(Method::QueueDeclare(declare)) => {
             check_protections(&declare.queue, &declare.arguments, host.replicas())
                 .map_err(|it| Error::Refused { code: it.code as u32, text: it.text.to_string() })
         }
         Definition::Defaults(DefaultsChange { arguments: Some(it), .. }) if it.get(PRECEDENCE).is_some() => {
-            require_safeguards(host)
+            require_safeguards(host).await
         }
         _ => Ok(()),
     }

@@ -93,14 +93,11 @@ impl VirtualHostReplica {
         self.replica.node.level.get() >= QUEUE_SAFEGUARDS
     }
 
-    /// Proposes the cluster's level if the virtual host lacks it, and then returns true. The entry may be
-    /// lost.
-    pub fn raise_level(&self) -> bool {
-        let is_behind = self.can_use_safeguards() && self.read().is_some_and(|it| !it.has_safeguards());
-        if is_behind {
+    /// Proposes the cluster's level if the virtual host lacks it. The entry may be lost.
+    pub fn raise_level(&self) {
+        if self.can_use_safeguards() && self.read().is_some_and(|it| !it.has_safeguards()) {
             self.replica.orderer().propose(vec![Writer::whole(&Entry::Level(QUEUE_SAFEGUARDS))]);
         }
-        is_behind
     }
 
     /// Locks the state, unless its machine has failed.

@@ -40,7 +40,7 @@ pub enum ImportOutcome {
     NotEmpty,
     /// A later attempt has begun, or a page is missing.
     Superseded,
-    /// The records are not those of a virtual host.
+    /// The records are not those of a virtual host, or are of a higher level.
     Damaged,
 }
 

@@ -159,8 +159,10 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
         if let Some(leader) = &mut self.leader {
             leader.on_ended(&entry);
         }
-        let replies =
+        let mut replies =
             Replies { virtual_host: &self.name, member: self.member, outputs: &mut context.outputs };
+        // The entry that was to raise the level may have been lost.
+        state.raise_level(entry.level(), replies.reborrow());
         match entry {
             Entry::Import { member, request, step } => {
                 let outcome = state.import(index, step, replies);
@@ -168,7 +170,7 @@ impl<S: Storage> Kind for VirtualHostKind<S> {
                     .outputs
                     .extend((member == self.member.0).then_some(Output::Imported { request, outcome }));
             }
-            Entry::Level(level) => state.raise_level(level, replies),
+            Entry::Level(_) => {}
             entry => state.apply(entry, replies),
         }
         self.propose(state, false, context);

@@ -8,8 +8,9 @@
 //! Where nothing else is said, the behaviour and the error texts are those of the classic queues of RabbitMQ
 //! 4.2. Every queue is replicated and survives a restart, whether or not it is declared `durable`.
 //!
-//! A virtual host has a level of its own, which [`Entry::Level`] raises to the cluster's. So all replicas
-//! change their behaviour at the same entry, and a log of an earlier release is applied as it was then.
+//! A virtual host has a level of its own, which the first entry of a higher [level](Entry::level) raises. So
+//! all replicas change their behaviour at the same entry, and a log of an earlier release is applied as it
+//! was then.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -78,7 +78,7 @@ pub struct VirtualHost<S> {
 /// Everything but the store. It always equals what [`restore`] makes of the store.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Content {
-    /// 0 until the first [`Entry::Level`].
+    /// The highest [level](Entry::level) of an applied entry.
     level: u32,
     counters: Counters,
     feeds: Feeds,
@@ -195,7 +195,7 @@ impl<S: Storage> VirtualHost<S> {
         &self.content.feeds
     }
 
-    /// Returns false until an [`Entry::Level`] has raised the level to [`QUEUE_SAFEGUARDS`].
+    /// Returns false until an entry has raised the level to [`QUEUE_SAFEGUARDS`].
     pub fn has_safeguards(&self) -> bool {
         self.content.has_safeguards()
     }

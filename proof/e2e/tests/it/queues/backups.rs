@@ -2,10 +2,13 @@
 
 use quorate_amqp_wire::method::{ExchangeDeclare, QueueBind};
 use quorate_amqp_wire::{Properties, Table, Value};
-use quorate_harness::Cluster;
 use quorate_harness::amqp::{Amqp, short};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 
+use super::deadlines::declare_with;
 use super::{assert_holds, assert_refused, connect, connect_to, exclusive, fill, json, start, words};
+use crate::common::program;
+use crate::released::{folder, program_of};
 
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
 
@@ -68,6 +71,41 @@ fn virtual_hosts_are_restored_with_their_messages() {
     assert_eq!(failure.code(), Some(406), "{failure}");
 }
 
+#[test]
+fn a_backup_with_waiting_dead_letters_is_restored_only_at_level_8() {
+    let Some(release) = folder("-0.5") else { return };
+    let source = start(1);
+    let mut client = connect(&source, 0);
+    let rules = [
+        ("x-message-ttl", Value::I32(0)),
+        ("x-dead-letter-exchange", "".into()),
+        ("x-dead-letter-routing-key", "dead".into()),
+        ("x-dead-letter-strategy", "at-least-once".into()),
+    ];
+    declare_with(&mut client, "q", rules);
+    client.put("q", "letter").expect("confirmed");
+    source.ok(0, &words("queue delete q --force"));
+    let has_remnant = || source.ok(0, &words("queue list")).contains("amq.dead-letters.");
+    wait_until!(has_remnant(), TIMEOUT, "the letter does not wait");
+    let backups = source.home().join("backups").display().to_string();
+    source.ok(0, &words(&format!("backup {backups}")));
+
+    let old = Setup::new(program_of(&release, source.home()), 1).protocol("raft").with_amqp();
+    let mut target = Cluster::start(Setup { level: Some(7), ..old });
+    target.retry(&[0], &["upgrade", "hold"], TIMEOUT);
+    let restore = format!("restore {backups} --only vhost/default");
+    assert_refused(&target, 0, &restore, "of a later release");
+    target.stop(0);
+    target.set_binary(0, program().as_ref());
+    target.restart(0);
+    assert_refused(&target, 0, &restore, "needs level 8");
+    target.ok(0, &words("upgrade resume"));
+    target.retry(&[0], &words(&restore), TIMEOUT);
+    let mut client = connect(&target, 0);
+    client.declare("dead").expect("a queue");
+    assert_holds(&mut client, "dead", &["letter"]);
+}
+
 fn assert_restored(client: &mut Amqp) {
     assert_eq!(client.count("own").expect_err("an exclusive queue is not restored").code(), Some(404));
     client.open_channel().expect("a channel");
@@ -83,8 +121,6 @@ fn assert_restored(client: &mut Amqp) {
 }
 
 mod long {
-    use quorate_harness::{TIMEOUT, wait_until};
-
     use super::*;
     use crate::common::{Process, quorate};
     use crate::queues::load::Load;

@@ -151,7 +151,7 @@ mod long {
         upgrade(&mut cluster, 1);
         cluster.await_write(&[0]);
         let failure = Amqp::connect(cluster.amqp_port(0)).err().expect("a refusal");
-        assert!(failure.to_string().contains("quorate upgrade status"), "{failure}");
+        assert!(failure.to_string().contains("see `quorate upgrade`"), "{failure}");
         assert_refused(&cluster, 0, "vhost create jobs", "release 0.5");
         let through_old = refused(&["vhost", "list", "--endpoints", &cluster.endpoint(2)], 1);
         assert!(through_old.contains("release 0.5"), "{through_old}");

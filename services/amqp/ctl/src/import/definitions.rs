@@ -180,8 +180,22 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Names a policy that asks for more than the virtual host's `replicas`.
+    /// Names the queues and the policy that ask for more than the virtual host's `replicas`. Such a queue
+    /// loses that argument.
     pub fn check_replicas(&mut self, replicas: usize) {
+        for queue in &mut self.definitions.queues {
+            let Ok(Value::Object(mut arguments)) = serde_json::from_str(&queue.arguments) else { continue };
+            for name in ["x-quorum-initial-group-size", "x-quorum-target-group-size"] {
+                if arguments.get(name).and_then(Value::as_u64) > Some(replicas as u64) {
+                    arguments.remove(name);
+                    queue.arguments = Value::Object(arguments.clone()).to_string();
+                    self.unsupported.push(format!(
+                        "queue '{}': its {name}, since the virtual host has fewer replicas ({replicas})",
+                        queue.name
+                    ));
+                }
+            }
+        }
         if let Some((wanted, name)) = self.replicas.take_if(|(wanted, _)| *wanted > replicas as u64) {
             self.unsupported.push(format!(
                 "policy '{name}': its {wanted} replicas, since the virtual host has {replicas}"

@@ -162,6 +162,17 @@ fn a_policy_that_asks_for_more_replicas_is_named() {
 }
 
 #[test]
+fn a_queue_that_asks_for_more_replicas_is_named_and_loses_that_argument() {
+    let queue = json!({ "name": "q", "arguments": { "x-quorum-initial-group-size": 3, "x-max-length": 1 } });
+    let mut plan = parse(&json!({ "queues": [queue] }), "any", None).unwrap();
+    plan.check_replicas(3);
+    assert_eq!(plan.unsupported, [""; 0]);
+    plan.check_replicas(2);
+    assert!(matches!(&plan.unsupported[..], [why] if why.contains("'q': its x-quorum-initial-group-size")));
+    assert_eq!(plan.definitions.queues[0].arguments, r#"{"x-max-length":1}"#);
+}
+
+#[test]
 fn a_malformed_file_is_refused_with_the_place() {
     for (text, why) in [
         ("[{rabbit, []}].", "it is not JSON"),

@@ -148,3 +148,20 @@ fn a_restore_keeps_the_level_and_does_not_count_as_disuse() {
     cluster.publish(client, "q", ["new"]);
     assert_eq!(deliveries(&cluster.call(client, consume("q"))), ["m*", "new"]);
 }
+
+#[test]
+fn a_lower_level_refuses_a_backup_as_release_0_5_does() {
+    let records = backup();
+    // That release refuses a page with the key 0.
+    assert!(
+        records.iter().any(|record| Writer::whole(record).starts_with(&Writer::whole(&Bytes::from("\0"))))
+    );
+    let mut cluster = Cluster::at_level_7(2);
+    let ImportOutcome::Accepted { attempt } = begin(&mut cluster, "origin") else { panic!("refused") };
+    let page = ImportStep::Page { attempt, number: 0, records: records.clone() };
+    assert_eq!(import(&mut cluster, page), ImportOutcome::Damaged);
+    cluster.raise_level();
+    let finish = upload(&mut cluster, &records);
+    assert_eq!(import(&mut cluster, finish), ImportOutcome::Finished);
+    assert_restored(&mut cluster);
+}

@@ -58,7 +58,8 @@ pub struct Cluster {
     pub skew_ms: u64,
     /// The result of the latest move.
     pub moved: Option<u32>,
-    level: u32,
+    /// The cluster's level. The virtual host has its own.
+    pub level: u32,
     /// The latest error on a channel.
     refusal: Option<(ConnectionKey, String)>,
     round: u64,

@@ -119,3 +119,13 @@ fn an_argument_for_a_protection_that_is_not_given_is_refused() {
         assert!(code == 406 && why.contains(name), "{why}");
     }
 }
+
+#[test]
+fn a_dismissal_raises_the_level_if_that_entry_was_lost() {
+    let (mut cluster, client) =
+        Cluster::at_level_7(2).and_queues([QueueDeclare { auto_delete: true, ..declare("q") }]);
+    cluster.call(client, consume("q"));
+    cluster.level = quorate_queues::QUEUE_SAFEGUARDS;
+    cluster.dismiss(client);
+    assert_eq!(queues(&mut cluster), 1);
+}

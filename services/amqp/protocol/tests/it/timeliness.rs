@@ -3,6 +3,7 @@
 use quorate_amqp_wire::Method;
 use quorate_amqp_wire::Value::I32;
 use quorate_amqp_wire::method::*;
+use quorate_group::Replicated;
 use quorate_queues::limits::ENTRY_WORK;
 
 use crate::client::{
@@ -93,4 +94,32 @@ fn a_get_waits_for_the_end_of_a_mass_expiry() {
     cluster.publish(client, "q", ["last"]);
     cluster.wall_ms += 100;
     assert_eq!(bodies(&cluster.call(client, get("q"))), ["last"]);
+}
+
+#[test]
+fn the_times_of_arrivals_share_their_keys_and_end_with_their_messages() {
+    const MESSAGES: u64 = 1_000;
+    let (mut cluster, client) =
+        Cluster::at_level_7(2).and_queues([declare_with("q", [("x-message-ttl", I32(60_000))])]);
+    let keys = |cluster: &Cluster| {
+        cluster.check_replicas();
+        cluster.members[0].state.store().key_count()
+    };
+    let empty = keys(&cluster);
+    cluster.publish(client, "q", ["before the upgrade"]);
+    cluster.run_for(1);
+    cluster.raise_level();
+    let first_ms = cluster.wall_ms;
+    for _ in 0..MESSAGES {
+        cluster.publish(client, "q", ["m"]);
+        cluster.wall_ms += 1;
+    }
+    cluster.run_for(1);
+    assert!(keys(&cluster) < empty + MESSAGES + MESSAGES / 10, "{}", keys(&cluster));
+    cluster.wall_ms = first_ms + 60_000 + 99 - TICK_MS;
+    cluster.run_for(1);
+    cluster.check_replicas();
+    assert_eq!(cluster.members[0].state.usage().messages, MESSAGES - 100);
+    cluster.run_for(3);
+    assert_eq!(keys(&cluster), empty + 1, "only the level is new");
 }

@@ -121,7 +121,7 @@ impl<'a> Execution<'a> {
                 None
             }
             Entry::Arrivals(times) => {
-                times.into_iter().for_each(|(last_id, time)| self.content.arrivals.set_time(last_id, time));
+                times.into_iter().for_each(|(last_id, time)| self.set_arrival(last_id, time));
                 None
             }
             Entry::Level(_) => {
@@ -322,7 +322,7 @@ impl<'a> Execution<'a> {
 }
 
 impl Replies<'_> {
-    pub(super) fn reborrow(&mut self) -> Replies<'_> {
+    pub(crate) fn reborrow(&mut self) -> Replies<'_> {
         Replies { virtual_host: self.virtual_host, member: self.member, outputs: self.outputs }
     }
 

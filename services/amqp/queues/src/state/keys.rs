@@ -34,6 +34,8 @@ pub const ABANDONED: u8 = 18;
 /// By the last id that it covers.
 pub const AGE_MARK: u8 = 19;
 pub const DEFAULTS: u8 = 20;
+/// By page number.
+pub const ARRIVAL_PAGE: u8 = 21;
 /// The highest key.
 pub const IMPORT: u8 = 255;
 

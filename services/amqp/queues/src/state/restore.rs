@@ -11,6 +11,7 @@ use super::backlog::Deferred;
 use super::clients::{Channel, Connection, Consumer};
 use super::letters::Letter;
 use super::lists::Page;
+use super::pages::page_of;
 use super::records::{
     BindingId, ChannelId, ConnectionId, ConsumerId, DefaultsId, DeferredId, ExchangeId, LetterId, ListId,
     QueueId, TimerId,
@@ -18,18 +19,20 @@ use super::records::{
 use super::timers::{Purpose, Timer};
 use super::topology::{Binding, Destination, Queue};
 use super::{Content, VirtualHost, keys, read};
+use crate::QUEUE_SAFEGUARDS;
 use crate::output::MessageId;
 
 const KEY: Malformed = Malformed("virtual host: key");
 
 /// A record is loaded after those that it refers to.
-const ORDER: [u8; 22] = [
+const ORDER: [u8; 23] = [
     keys::LEVEL,
     keys::IMPORT,
     keys::COUNTERS,
     keys::FEED,
     keys::MESSAGE,
     keys::ARRIVAL,
+    keys::ARRIVAL_PAGE,
     keys::AGE_MARK,
     keys::DEFAULTS,
     keys::LIST,
@@ -85,7 +88,6 @@ impl Content {
         content.clients.mark_stored();
         content.lists.mark_stored();
         content.backlog.mark_stored();
-        content.arrivals.mark_stored();
         content.ages.mark_stored();
         content.timers.mark_stored();
         content.letters.mark_stored();
@@ -185,7 +187,13 @@ impl Content {
     fn load_timed_record(&mut self, kind: u8, id: u64, value: Bytes) -> Result<(), Malformed> {
         let Content { topology, clients, messages, arrivals, ages, letters, .. } = self;
         match kind {
-            keys::ARRIVAL => arrivals.load(id, Reader::whole(value)?),
+            keys::ARRIVAL => arrivals.load(id, Reader::whole(value)?, false),
+            keys::ARRIVAL_PAGE if self.level >= QUEUE_SAFEGUARDS => {
+                for (last_id, time) in Reader::whole::<Vec<(u64, u64)>>(value)? {
+                    require(page_of(last_id) == id)?;
+                    arrivals.load(last_id, time, true);
+                }
+            }
             keys::AGE_MARK => ages.load(id, Reader::whole(value)?),
             keys::LETTER => {
                 let letter: Letter = Reader::whole(value)?;

@@ -2,6 +2,9 @@
 //!
 //! A restore writes them to an empty virtual host, page by page, and loads them at its end. It then closes
 //! the saved connections, so their unacknowledged deliveries become ready again. Until then no feed is open.
+//!
+//! A backup has its virtual host's level, and a lower level refuses it: that would drop its waiting dead
+//! letters, and release 0.5 cannot decode all its records. That release refuses the level's key, too.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -14,6 +17,7 @@ use quorate_protocol::layout;
 
 use super::execution::STANDARD_EXCHANGES;
 use super::{Content, Replies, VirtualHost, keys};
+use crate::QUEUE_SAFEGUARDS;
 use crate::command::Entry;
 use crate::import::{ImportOutcome, ImportStep, SavedRecord};
 
@@ -57,9 +61,23 @@ impl Export {
     }
 }
 
-/// The level and the feeds belong to one cluster, and must never go back.
+/// Feeds belong to the members of one cluster, and their generations must never go back.
 fn is_saved(key: &[u8]) -> bool {
-    key.first().is_some_and(|kind| *kind != keys::FEED && (keys::COUNTERS..keys::IMPORT).contains(kind))
+    key.first().is_some_and(|kind| ![keys::FEED, keys::IMPORT].contains(kind))
+}
+
+/// Returns the level that a record states. It is checked, and not restored.
+fn level_in(record: &SavedRecord) -> Option<u32> {
+    let decode = || record.value.clone().and_then(|value| Reader::whole(value).ok()).unwrap_or(u32::MAX);
+    record.key.starts_with(&[keys::LEVEL]).then(|| decode().max(QUEUE_SAFEGUARDS))
+}
+
+impl ImportStep {
+    /// Returns the level that the virtual host must have to accept this step.
+    pub fn needed_level(&self) -> u32 {
+        let ImportStep::Page { records, .. } = self else { return 0 };
+        records.iter().filter_map(level_in).max().unwrap_or(0)
+    }
 }
 
 impl<S: Storage> VirtualHost<S> {
@@ -71,14 +89,16 @@ impl<S: Storage> VirtualHost<S> {
     pub(crate) fn import(&mut self, index: u64, step: ImportStep, replies: Replies) -> ImportOutcome {
         let running = self.content.import.clone().filter(|import| !import.is_finished);
         let at = |attempt, pages| running.filter(|import| (import.attempt, import.pages) == (attempt, pages));
+        let has_level = step.needed_level() <= self.content.level;
         match step {
             ImportStep::Begin { origin } => self.begin_import(index, &origin, replies),
             ImportStep::Page { attempt, number, records } => {
                 let Some(import) = at(attempt, number) else { return ImportOutcome::Superseded };
-                if !records.iter().all(|record| is_saved(&record.key)) {
+                if !has_level || !records.iter().all(|record| is_saved(&record.key)) {
                     return ImportOutcome::Damaged;
                 }
-                let latest = BTreeMap::from_iter(records.into_iter().map(|it| (it.key.to_vec(), it.value)));
+                let restored = records.into_iter().filter(|record| level_in(record).is_none());
+                let latest = BTreeMap::from_iter(restored.map(|it| (it.key.to_vec(), it.value)));
                 self.store.write_batch(latest, false);
                 self.set_import(Import { pages: number + 1, ..import });
                 ImportOutcome::Accepted { attempt }

@@ -11,7 +11,7 @@ use crate::arguments::precondition_failed;
 use crate::command::DefaultsChange;
 use crate::limits;
 use crate::rules::{self, DeadLetterRoute, Overflow, QueueRules};
-use crate::state::records::{DefaultsId, ListId, QueueId};
+use crate::state::records::{DefaultsId, QueueId};
 use crate::state::timers::Purpose;
 use crate::state::topology::Defaults;
 
@@ -46,9 +46,7 @@ impl Execution<'_> {
 
     /// Brings the records of a lower level, or of a backup, into agreement with the present level.
     pub(super) fn follow_level(&mut self) {
-        let content = &mut *self.content;
-        content.topology.queues.iter().for_each(|(id, _)| content.letters.adopt(ListId(id.0)));
-        let defaults = Vec::from_iter(content.topology.defaults.values().cloned());
+        let defaults = Vec::from_iter(self.content.topology.defaults.values().cloned());
         self.changed_rules("", &defaults).into_iter().for_each(|(queue, rules)| self.set_rules(queue, rules));
     }
 

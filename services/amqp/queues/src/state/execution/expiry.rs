@@ -18,7 +18,7 @@ impl Execution<'_> {
     /// Each of the parts may do the work of an entry, so that none of them starves another.
     pub(super) fn expire(&mut self, now_ms: u64, last_id: u64, leading_since_ms: u64) {
         self.set_time(now_ms);
-        self.content.arrivals.set_time(last_id, now_ms);
+        self.set_arrival(last_id, now_ms);
         self.content.ages.mark(&self.content.messages, last_id, now_ms);
         for has_source in [false, true] {
             self.start_timers(has_source, last_id, now_ms);
@@ -48,6 +48,11 @@ impl Execution<'_> {
     pub(super) fn set_time(&mut self, now_ms: u64) {
         self.content.counters.now_ms = now_ms;
         self.proposed_ms = now_ms;
+    }
+
+    pub(super) fn set_arrival(&mut self, last_id: u64, time_ms: u64) {
+        let is_paged = self.content.has_safeguards();
+        self.content.arrivals.set_time(last_id, time_ms, is_paged);
     }
 
     fn start_timers(&mut self, has_source: bool, last_id: u64, now_ms: u64) {
