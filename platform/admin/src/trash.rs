@@ -41,9 +41,15 @@ pub async fn deletion(cluster: &Cluster) -> Result<Deletion, Status> {
     Ok(Deletion { deleted_ms, expires_ms: deleted_ms.saturating_add(retention_ms), application: 0 })
 }
 
+/// Waits until a cluster that is about to reach level 8 has its identity, and has turned the trash on.
+pub async fn await_default(cluster: &Cluster) -> Result<(), ApiError> {
+    cluster.wait_for_identity().await.then_some(()).ok_or(ApiError::Timeout)
+}
+
 /// Returns the change that moves a group to the trash, or `None` if the trash is off, or if the group has no
 /// replica left that it could keep.
 pub async fn move_of(cluster: &Cluster, id: u32) -> Result<Option<DirectoryChange>, Status> {
+    await_default(cluster).await?;
     let directory = cluster.directory();
     let parts = directory.iter().filter(|(_, entry)| directory.cache_of(entry.id) == id);
     let holders: usize = parts.map(|(_, entry)| entry.replicas.len() + entry.leaving.len()).sum();

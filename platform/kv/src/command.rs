@@ -238,8 +238,8 @@ pub enum Command {
         revision: i64,
     },
     /// If the revision is less than `below`, raises it to `to` and compacts all earlier ones. It needs no
-    /// level: below level 8, only the founders of a restored cluster propose it, whose state no earlier
-    /// release can open.
+    /// level: below level 8, only the founders of a restored cluster propose it, and only if no member
+    /// of an earlier release answers.
     SkipRevisions {
         below: i64,
         to: i64,

@@ -69,7 +69,7 @@ pub use txn::txn_is_read_only;
 
 use compact::Compaction;
 use lease::Lease;
-use load::{EMPTY, Loading};
+use load::Loading;
 use write::Change;
 
 #[derive(Clone, Debug)]
@@ -95,7 +95,7 @@ impl<S: Storage> State<S> {
     pub fn restore(storage: S) -> Self {
         let meta = storage.meta();
         let mut loading: Option<Box<Loading>> = None;
-        let index = if meta.revision == EMPTY {
+        let index = if !meta.has_revisions() {
             storage.scan(Revision::default(), &mut |revision, record| {
                 loading.get_or_insert_default().add(revision, &record);
                 true

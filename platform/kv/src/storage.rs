@@ -31,6 +31,8 @@ pub struct Meta {
     pub applied_ballot: (u64, u64),
     /// The store's current revision; 1 for a new store.
     pub revision: i64,
+    /// The revision before the first write. It is 1 unless a deleted keyspace had this one's name.
+    pub first_revision: i64,
     /// The revision of the last compaction; -1 before the first, as in etcd.
     pub compact_revision: i64,
     /// The revision of the last compaction whose records have all been removed. It is less than
@@ -59,7 +61,7 @@ pub struct Meta {
     pub events: Option<Arc<EventLog>>,
 }
 
-/// Omits the field of level 7 while it is not in use, as [`Directory`] does.
+/// Omits the fields of levels 7 and 8 while they are not in use, as [`Directory`] does.
 impl fmt::Debug for Meta {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Meta");
@@ -71,6 +73,9 @@ impl fmt::Debug for Meta {
         out.field("transactions", &self.transactions).field("level", &self.level);
         if let Some(events) = &self.events {
             out.field("events", events);
+        }
+        if self.first_revision != 1 {
+            out.field("first_revision", &self.first_revision);
         }
         out.finish()
     }
@@ -98,7 +103,19 @@ impl Meta {
     /// compacted.
     pub fn beginning_at(self, revision: Option<i64>) -> Meta {
         let Some(revision) = revision else { return self };
-        Meta { revision, compact_revision: revision, finished_compaction: revision, ..self }
+        Meta {
+            revision,
+            first_revision: revision,
+            compact_revision: revision,
+            finished_compaction: revision,
+            ..self
+        }
+    }
+
+    /// Returns true if the store has had a revision of its own. Until then, all records in its storage belong
+    /// to an unfinished load.
+    pub fn has_revisions(&self) -> bool {
+        self.revision != self.first_revision
     }
 }
 
@@ -108,6 +125,7 @@ impl Default for Meta {
             applied_index: 0,
             applied_ballot: (0, 0),
             revision: 1,
+            first_revision: 1,
             compact_revision: -1,
             finished_compaction: -1,
             members: Arc::default(),

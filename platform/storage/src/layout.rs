@@ -193,6 +193,7 @@ const OPEN_KEYSPACES: u8 = 18;
 const LINEAGE: u8 = 80;
 const AUTOMATIC_REPLICAS: u8 = 81;
 const SHARDING: u8 = 90;
+const FIRST_REVISION: u8 = 120;
 const VOTING: u8 = 40;
 const BALANCING: u8 = 50;
 const OUTDATED: u8 = 60;
@@ -243,6 +244,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         directory.balancing().encode(&mut out);
     }
     meta.directory.iter().for_each(|directory| put_last_parts(&mut out, directory));
+    if meta.first_revision != 1 {
+        out.u8(FIRST_REVISION);
+        out.i64(meta.first_revision);
+    }
     out.into_bytes()
 }
 
@@ -353,6 +358,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             AUTH => meta.auth = Arc::new(take_auth(&mut input)?),
             TRANSACTIONS => meta.transactions = input.bytes()?,
             LEVEL => meta.level = input.u32()?,
+            FIRST_REVISION => meta.first_revision = input.i64()?,
             VOTING => meta.members = Arc::new(take_voting(&mut input, &meta.members)?),
             DIRECTORY => meta.directory = Some(Arc::new(take_directory(&mut input)?)),
             GENERATIONS => take_generations(&mut input, &mut meta)?,

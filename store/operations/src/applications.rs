@@ -12,6 +12,7 @@ use quorate_admin::resources::{Access, LOGIN_DIGITS, SECRET_DIGITS, random_digit
 use quorate_admin::{Caller, Registry, Service, confirm_read, refusal, trash, users};
 use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::RpcResult;
+use quorate_kv::Auth;
 use quorate_kv::Secret;
 use quorate_kv::application::{
     Application, ApplicationChange, Credential, Edit, LOGIN_PREFIX, Phase, Quota, Refusal,
@@ -117,11 +118,21 @@ async fn check_new(
     others.is_empty().then_some(false).ok_or_else(|| Status::failed_precondition(why()))
 }
 
+fn deleted_namesakes<'a>(auth: &'a Auth, name: &str) -> Vec<&'a Application> {
+    let all = auth.applications().all();
+    all.filter(|it| it.name == name && it.deletion().is_some()).map(|it| &**it).collect()
+}
+
 /// Gives a saved application the credentials, grants and quotas of the one of its name that was deleted last,
-/// so that its restore undoes no revocation. Returns false if the trash has none.
-fn take_rights_from_trash(cluster: &Cluster, saved: &mut Application) -> Result<bool, Status> {
+/// so that its restore undoes no revocation. Returns false if the trash has none but its `predecessors`.
+fn take_rights_from_trash(
+    cluster: &Cluster,
+    saved: &mut Application,
+    predecessors: &[u64],
+) -> Result<bool, Status> {
     let auth = users(cluster)?;
-    let deleted = auth.applications().all().filter(|it| it.name == saved.name && it.deletion().is_some());
+    let deleted =
+        deleted_namesakes(&auth, &saved.name).into_iter().filter(|it| !predecessors.contains(&it.id));
     let Some(last) = deleted.max_by_key(|it| it.deletion().map(|deletion| deletion.deleted_ms)) else {
         return Ok(false);
     };
@@ -306,8 +317,9 @@ impl pb::applications_server::Applications for Applications {
         caller.confirm_read().await?;
         let auth = users(caller.cluster())?;
         let kept = auth.applications().live().filter(|it| it.deletion().is_none());
+        let predecessors = |name: &str| deleted_namesakes(&auth, name).iter().map(|it| it.id).collect();
         Ok(Response::new(pb::ApplicationSaveResponse {
-            applications: kept.map(|it| messages::save(it)).collect(),
+            applications: kept.map(|it| messages::save(it, predecessors(&it.name))).collect(),
         }))
     }
 
@@ -316,9 +328,10 @@ impl pb::applications_server::Applications for Applications {
         request: Request<pb::ApplicationRestoreRequest>,
     ) -> RpcResult<pb::ApplicationRestoreResponse> {
         let (caller, request) = self.0.admit(request)?;
+        let predecessors = request.saved.as_ref().map(|it| it.predecessors.clone()).unwrap_or_default();
         let mut saved = messages::restore(request.saved.unwrap_or_default(), new_id())?;
         caller.confirm_read().await?;
-        let from_trash = take_rights_from_trash(caller.cluster(), &mut saved)?;
+        let from_trash = take_rights_from_trash(caller.cluster(), &mut saved, &predecessors)?;
         let remedy = "delete that first, or restore only the parts";
         let existed = check_new(
             caller.cluster(),

@@ -19,8 +19,6 @@ use quorate_s3_admin::backup::{blobs, buckets};
 use quorate_s3_admin::{in_object_store, object_store};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-use crate::defaults;
-
 pub struct Backups(pub Service);
 
 fn plan(registry: &Registry, meta: &Meta) -> pb::BackupPlanResponse {
@@ -61,7 +59,7 @@ impl pb::backups_server::Backups for Backups {
         request: Request<pb::BackupPlanRequest>,
     ) -> Result<Response<pb::BackupPlanResponse>, Status> {
         let (caller, pb::BackupPlanRequest {}) = self.admit(request).await?;
-        defaults::await_identity(caller.cluster()).await?;
+        trash::await_default(caller.cluster()).await?;
         caller.confirm_read().await?;
         let meta = caller.cluster().read_meta(Meta::clone).ok_or(ApiError::Stopped)?;
         Ok(Response::new(plan(caller.gate().registry(), &meta)))

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_admin::trash::DEFAULT_RETENTION_MS;
 use quorate_admin::{confirm_read, propose, users};
+use quorate_api::ApiError;
 use quorate_kv::{
     AuthChange, Command, DirectoryChange, LineageChange, Meta, ROOT, Secret, TrashChange, levels,
     revision_after_loss,
@@ -12,14 +13,11 @@ use quorate_kv::{
 use quorate_node::Cluster;
 use quorate_node::replica::ticks::wall_us;
 use quorate_node::workers::report_failure;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tonic::Status;
 
 /// The action in the event log of `quorate trash retention`.
 pub const RETENTION_EVENT: &str = "trash retention";
-
-/// How long a call waits for a new cluster to take its last steps to level 8.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(1);
 
 const IDENTITY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -64,12 +62,6 @@ async fn identify(cluster: &Cluster) -> Result<(), Status> {
     propose(cluster, Command::Keyspace(DirectoryChange::Lineage(change))).await
 }
 
-/// Returns once the cluster has its identity, or stays below level 8.
-pub async fn await_identity(cluster: &Cluster) -> Result<(), Status> {
-    _ = timeout(LEVEL_TIMEOUT, cluster.wait_for_level(&Command::Level(levels::LINEAGE))).await;
-    identify(cluster).await
-}
-
 /// Runs until the cluster has its identity, which the leader proposes.
 pub async fn establish_identity(cluster: Arc<Cluster>) {
     while cluster.directory().lineage().cluster == 0 {
@@ -82,14 +74,28 @@ pub async fn establish_identity(cluster: Arc<Cluster>) {
     }
 }
 
-/// Raises the revision of a cluster that was founded from a snapshot. No client is served before.
+/// Fails unless a majority of the members answers, and none with an earlier release. Such a member would end
+/// at the entry that skips revisions, for which the cluster does not wait until its level has risen.
+async fn check_releases(cluster: &Cluster) -> Result<(), Status> {
+    let all = cluster.ask_all_levels().await;
+    let answers = Vec::from_iter(all.iter().flatten());
+    if answers.iter().any(|it| it.max < levels::LINEAGE) {
+        return Err(Status::failed_precondition("a member runs an earlier release: upgrade it"));
+    }
+    (answers.len() > all.len() / 2).then_some(()).ok_or_else(|| ApiError::Timeout.into())
+}
+
+/// Raises the revision of a cluster that was founded from a snapshot. No client is served before. Leases
+/// expire meanwhile, so a higher revision does not show that it is done, but a later compaction does.
 pub async fn skip_restored_revisions(cluster: &Cluster) -> Result<(), Status> {
     let restored = cluster.directory().lineage().restored_revision;
-    if cluster.read_meta(|meta| meta.revision > restored) == Some(true) {
-        return Ok(());
+    let due = |meta: &Meta| (restored > 0 && meta.compact_revision <= restored).then_some(meta.revision);
+    while let Some(revision) = cluster.read_meta(due).flatten() {
+        check_releases(cluster).await?;
+        let to = revision_after_loss(revision, wall_us());
+        propose(cluster, Command::SkipRevisions { below: revision.saturating_add(1), to }).await?;
     }
-    let to = revision_after_loss(restored, wall_us());
-    propose(cluster, Command::SkipRevisions { below: restored.saturating_add(1), to }).await
+    Ok(())
 }
 
 /// Raises the number of replicas when the cluster has grown, unless that overrides an operator's choice.

@@ -19,7 +19,6 @@ use quorate_node::Cluster;
 use tonic::{Request, Response, Status, async_trait};
 
 use crate::applications::{occupants, run, unfinished, upkeep};
-use crate::defaults;
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -295,7 +294,7 @@ impl pb::trash_server::Trash for Trash {
     async fn trash_set(&self, request: Request<pb::TrashSetRequest>) -> RpcResult<pb::TrashSetResponse> {
         let (caller, request) = self.0.admit(request)?;
         // The default must not come after the operator's choice.
-        defaults::await_identity(caller.cluster()).await?;
+        trash::await_default(caller.cluster()).await?;
         let change = DirectoryChange::Trash(TrashChange::Retention(request.retention_ms));
         propose(caller.cluster(), Command::Keyspace(change)).await?;
         Ok(Response::new(pb::TrashSetResponse {}))

@@ -175,6 +175,9 @@ pub struct SavedApplication {
     /// The secret of each login.
     #[prost(string, repeated, tag = "2")]
     pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ids of the applications of this name that were in the trash. Their rights are older than the saved ones.
+    #[prost(uint64, repeated, tag = "10")]
+    pub predecessors: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApplicationSaveRequest {}
@@ -698,9 +701,9 @@ pub struct KeyspaceCreateRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub settings: ::core::option::Option<KeyspaceSettings>,
-    /// If a deleted keyspace had the name, begin above its revisions. Set it unless a load follows, which needs revision 1.
+    /// Begin at revision 1, as a load with `keep_history` needs, even if a deleted keyspace had the name.
     #[prost(bool, tag = "10")]
-    pub skip_revisions: bool,
+    pub keep_history: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceCreateResponse {
@@ -752,10 +755,10 @@ pub struct KeyspaceLoadRequest {
     /// The next part of the snapshot, as `Maintenance.Snapshot` sends it, with the SHA-256 at the end.
     #[prost(bytes = "bytes", tag = "1")]
     pub blob: ::prost::bytes::Bytes,
-    /// In the first message: raise the revision above any that a client of the snapshot's source may have seen, and compact all
-    /// earlier ones. Set it unless the source's later changes follow.
+    /// In the first message: continue at the snapshot's revision. Otherwise the revision rises above any that a client of the
+    /// snapshot's source may have seen, and all earlier ones are compacted.
     #[prost(bool, tag = "10")]
-    pub skip_revisions: bool,
+    pub keep_history: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceLoadResponse {
@@ -3412,6 +3415,9 @@ pub struct CurrentOffset {
 pub struct TopicUnfollowRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// The copy has all records of its source. Otherwise, from level 8 on, new records follow after a gap.
+    #[prost(bool, tag = "2")]
+    pub is_complete: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicUnfollowResponse {}

@@ -10,7 +10,6 @@ use quorate_directory::Rebuild;
 
 use super::State;
 use super::compact::Compaction;
-use super::load::EMPTY;
 use crate::record::{LeaseId, Record, Revision};
 use crate::storage::{Meta, Storage};
 use crate::versions::Head;
@@ -29,8 +28,9 @@ impl Position {
 
     /// Returns true if a state at this position has been written to, and is an earlier form of a state at
     /// `later`. A recovery begins another history, in which the same revisions can have other records.
-    fn precedes(self, later: Position) -> bool {
-        (EMPTY + 1..=later.revision).contains(&self.revision)
+    fn precedes(self, later: Position, first_revision: i64) -> bool {
+        self.revision > first_revision
+            && self.revision <= later.revision
             && self.applied_index <= later.applied_index
             && Rebuild::count_before(self.applied_index) == Rebuild::count_before(later.applied_index)
     }
@@ -40,13 +40,13 @@ impl<S: Storage> State<S> {
     /// Returns true if a replica at `position` can catch up with the records after its revision. `saved` is
     /// the position of the checkpoint of this state from which they would be sent.
     pub fn has_all_records_after(&self, position: Position, saved: Position) -> bool {
-        position.precedes(saved) && self.removed_through <= position.revision
+        position.precedes(saved, self.meta.first_revision) && self.removed_through <= position.revision
     }
 
     /// Returns true if this state can catch up with one at `target`, given that one's records after main
     /// revision `base`.
     pub fn can_catch_up(&self, base: i64, target: Position) -> bool {
-        base <= self.meta.revision && Position::of(&self.meta).precedes(target)
+        base <= self.meta.revision && Position::of(&self.meta).precedes(target, self.meta.first_revision)
     }
 
     /// Adds missed records, which must ascend and must end with the last one of a main revision. Those that

@@ -3,8 +3,8 @@
 //! Until a load is finished, its records are kept in the `Storage` but indexed separately, so reads do not
 //! see them. Any other write to the store aborts the load and discards its records.
 //!
-//! An unfinished load needs no flag in the storage. A store that was never written is at revision 1 and has
-//! no records. So if a store at revision 1 does have records, they belong to an unfinished load.
+//! An unfinished load needs no flag in the storage. A store that was never written is at its first
+//! revision and has no records. So if such a store does have records, they belong to an unfinished load.
 
 use alloc::vec::Vec;
 
@@ -21,8 +21,8 @@ use crate::storage::Storage;
 use crate::tree::Only;
 use crate::versions::Version;
 
-/// The revision of an empty store.
-pub const EMPTY: i64 = 1;
+/// The revision of an empty store, unless it succeeds a deleted one.
+const EMPTY: i64 = 1;
 
 /// The progress of an unfinished load of a snapshot.
 #[derive(Clone, Debug)]
@@ -49,8 +49,8 @@ impl Loading {
 
 impl<S: Storage> State<S> {
     pub(super) fn load(&mut self, load: &Load) -> Result<Outcome, Error> {
-        let is_unwritten = self.meta.revision == EMPTY
-            && self.meta.compact_revision < 0
+        let is_unwritten = !self.meta.has_revisions()
+            && (self.meta.compact_revision < 0 || self.meta.first_revision > EMPTY)
             && self.leases.is_empty()
             && (*self.meta.auth == Auth::default()
                 || self.is_initialized() && self.meta.auth.has_only_root());
@@ -109,6 +109,7 @@ impl<S: Storage> State<S> {
             && revision >= last
             && compact_revision <= revision
             && finished_compaction <= compact_revision
+            && (self.meta.first_revision == EMPTY || compact_revision > self.meta.first_revision)
             && loaded.leases.iter().all(|(id, _)| *id != 0);
         if !is_sound {
             return Err(Error::LoadInterrupted);
@@ -118,7 +119,7 @@ impl<S: Storage> State<S> {
         self.rebuild_leases(loaded.leases.clone());
         self.meta.revision = revision;
         self.meta.compact_revision = compact_revision;
-        self.meta.finished_compaction = finished_compaction;
+        self.meta.finished_compaction = self.meta.finished_compaction.max(finished_compaction);
         self.removed_through = compact_revision;
         self.meta.auth = self.auth_after_load(&loaded.auth).into();
         self.compaction = Compaction::pending(&self.meta);

@@ -4,7 +4,6 @@
 
 use super::State;
 use super::compact::Compaction;
-use super::load::EMPTY;
 use crate::index::{Index, UnsavedPages};
 use crate::storage::Storage;
 
@@ -26,7 +25,7 @@ impl<S: Storage> State<S> {
     /// Encodes the index as pages. Returns `None` if it is paged already, if the state was never written to,
     /// or if the storage cannot keep pages.
     pub fn prepare_paging(&self) -> Option<PreparedIndex> {
-        let pages = self.index.to_pages(&self.storage).filter(|_| self.meta.revision != EMPTY)?;
+        let pages = self.index.to_pages(&self.storage).filter(|_| self.meta.has_revisions())?;
         Some(PreparedIndex { pages, revision: self.meta.revision, bytes: self.storage.size().in_use })
     }
 

@@ -160,3 +160,28 @@ fn records_that_no_store_has_are_refused() {
     let empty = Store::new().state.digest();
     assert_eq!(store.state.digest(), empty);
 }
+
+#[test]
+fn the_successor_of_a_deleted_store_takes_only_a_load_that_goes_on_beyond_its_first_revision() {
+    let (source, all, loaded) = source();
+    let mut storage = MemoryStorage::default();
+    storage.set_meta(&Meta::default().beginning_at(Some(1000)));
+    let mut store = Store::new();
+    store.state = State::restore(storage);
+    load(&mut store, &all, 0);
+    store.state = State::restore(store.state.storage().clone());
+    assert_eq!((store.state.revision(), store.state.key_count()), (1000, 0));
+    let unfinished = Position::of(store.state.meta());
+    assert!(
+        !store.state.has_all_records_after(unfinished, unfinished),
+        "a copy would keep the load's records"
+    );
+    assert_eq!(store.apply(finish(&loaded)).outcome, Err(Error::LoadInterrupted));
+
+    let skipped = Loaded { revision: 2000, compact_revision: 2000, ..loaded };
+    store.apply(finish(&skipped)).outcome.expect("the end");
+    while store.state.compact_step(100) {}
+    store.state.check().expect("sound");
+    assert_eq!((store.state.revision(), store.state.key_count()), (2000, source.state.key_count()));
+    assert_eq!(store.apply(records(Revision::default(), &[])).outcome, Err(Error::NotEmpty));
+}

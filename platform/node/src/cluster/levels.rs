@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv::Command;
+use futures_util::future::join_all;
+use quorate_kv::{Command, levels};
 use quorate_protocol::{Levels, NodeId, level};
 use quorate_wire::{PeerRequest, PeerResponse};
 use tokio::time::Instant;
@@ -42,6 +43,37 @@ impl Cluster {
         true
     }
 
+    /// Waits until the cluster has its identity, with which it turns the trash on. Returns at once if a hold,
+    /// an earlier release or an absent member keeps it below that level. Returns false if it takes too long.
+    pub async fn wait_for_identity(&self) -> bool {
+        let has_identity = || self.directory().lineage().cluster != 0;
+        let is_ready = |answer: &Option<Levels>| answer.is_some_and(|it| it.max >= levels::LINEAGE);
+        if self.node.level.get() < levels::LINEAGE
+            && (self.is_level_held() || !self.ask_all_levels().await.iter().all(is_ready))
+        {
+            return true;
+        }
+        let begun = Instant::now();
+        while !has_identity() && begun.elapsed() < FOUNDING_TIME && !self.first.is_stopping() {
+            tokio::time::sleep(INTERVAL / 10).await;
+        }
+        has_identity()
+    }
+
+    /// Returns the levels that each member supports, or `None` for one that does not answer.
+    pub async fn ask_all_levels(&self) -> Vec<Option<Levels>> {
+        let mut answers = Vec::new();
+        for member in self.first.view.table().iter() {
+            answers.push(self.ask_levels(member.id));
+        }
+        join_all(answers).await
+    }
+
+    fn is_level_held(&self) -> bool {
+        self.read_meta(|meta| meta.maintenance.as_ref().is_some_and(|it| it.downgrade.is_some()))
+            != Some(false)
+    }
+
     /// Asks a member which levels it supports. Returns `None` if it does not answer.
     pub(super) async fn ask_levels(&self, member: u64) -> Option<Levels> {
         if member == self.member() {
@@ -56,15 +88,10 @@ impl Cluster {
 
     /// Tries to raise the level by one. Returns true if it has risen.
     async fn raise_level(&self) -> bool {
-        if self.read_meta(|meta| meta.maintenance.as_ref().is_some_and(|it| it.downgrade.is_some()))
-            != Some(false)
-        {
+        if self.is_level_held() {
             return false;
         }
-        let mut members = Vec::new();
-        for member in self.first.view.table().iter() {
-            members.push(self.ask_levels(member.id).await);
-        }
+        let members = self.ask_all_levels().await;
         let Some(next) = level::next(self.node.level.get(), members) else { return false };
         let raised = self.propose(&Command::Level(next)).await;
         if raised.is_ok() && next == self.levels().max {

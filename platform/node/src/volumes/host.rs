@@ -128,6 +128,10 @@ impl Host for VolumeHost {
     fn change_directory(&self, change: DirectoryChange) -> Task<'_, Result<(), Error>> {
         Box::pin(async {
             self.check_room(&change).await?;
+            // A new cluster gets no shards, and so no topic that could be deleted, before its trash is on.
+            if matches!(change, DirectoryChange::CreateAll { .. }) {
+                self.cluster.wait_for_identity().await;
+            }
             let (cluster, command) = (&self.cluster, quorate_kv::Command::Keyspace(change));
             if !cluster.wait_for_level(&command).await {
                 return Err(Error::NotAllUpgraded);

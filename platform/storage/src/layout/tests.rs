@@ -194,6 +194,7 @@ proptest! {
             applied_index: numbers.0,
             applied_ballot: (numbers.1, numbers.2),
             revision: revisions[0],
+            first_revision: revisions[1].max(1),
             compact_revision: revisions[1],
             finished_compaction: revisions[2],
             members,

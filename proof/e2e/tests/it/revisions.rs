@@ -1,10 +1,12 @@
 //! No revision that a client may have seen is used again, however a keyspace has lost its last writes.
 
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::{Cluster, TIMEOUT, raw, run_async};
+use quorate_api::proto::quorate::{KeyspaceCreateRequest, KeyspaceLoadRequest};
+use quorate_harness::{Cluster, TIMEOUT, raw, run_async, wait_until};
 use serde_json::Value;
 
-use crate::common::{setup, start};
+use crate::common::{program, setup, start};
+use crate::released::{folder, program_of};
 
 fn run(cluster: &Cluster, at: usize, line: &str) -> String {
     cluster.retry(&[at], &Vec::from_iter(line.split(' ')), TIMEOUT)
@@ -119,11 +121,96 @@ fn a_keyspace_goes_on_beyond_every_other_that_had_its_name() {
         &["keyspace delete t", "keyspace create t"][..],
         &["trash restore keyspace/t --replace"],
         &["keyspace delete t", "trash empty --all", "keyspace create t"],
-        &["keyspace delete t", "keyspace create t --for-load", &format!("keyspace load t {file}")],
+        &["keyspace delete t", "keyspace create t", &format!("keyspace load t {file}")],
     ] {
         lines.iter().for_each(|line| _ = run(&cluster, 1, line));
         seen = assert_beyond(&cluster, 1, "t", seen);
     }
+}
+
+#[test]
+fn a_program_that_knows_nothing_of_skipping_gets_no_revision_twice() {
+    let cluster = start(1);
+    let file = path(&cluster, "saved.db");
+    for line in
+        ["keyspace create t", "put saved 1 --keyspace=t", &format!("snapshot save {file} --keyspace=t")]
+    {
+        run(&cluster, 0, line);
+    }
+    let seen = write(&cluster, 0, "t")[1];
+    run(&cluster, 0, "keyspace delete t");
+    run_async(async {
+        let raw = cluster.raw(0);
+        raw.call(KeyspaceCreateRequest { name: "t".into(), ..Default::default() }).await.expect("created");
+        let snapshot =
+            KeyspaceLoadRequest { blob: std::fs::read(&file).expect("read").into(), ..Default::default() };
+        let mut loading = raw.converse(&snapshot).await.expect("a load");
+        loading.end_requests();
+        while loading.next().await.expect("loaded").is_some() {}
+    });
+    assert_beyond(&cluster, 0, "t", seen);
+    assert_beyond(&cluster, 0, "default", seen);
+}
+
+#[test]
+fn a_successor_takes_a_history_only_if_it_was_created_for_that() {
+    let cluster = start(1);
+    let file = path(&cluster, "saved.db");
+    let save = format!("snapshot save {file}");
+    for line in ["put saved 1", &save, "keyspace create t", "keyspace delete t", "keyspace create t"] {
+        run(&cluster, 0, line);
+    }
+    let load = ["keyspace", "load", "t", &file, "--keep-history"];
+    let output = cluster.run(&[0], &load);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("create it with --keep-history"), "{output:?}");
+    for line in ["keyspace delete t", "keyspace create t --keep-history"] {
+        run(&cluster, 0, line);
+    }
+    assert_eq!(cluster.ok(0, &load), "Keyspace t loaded, at revision 2\n");
+}
+
+#[test]
+fn a_keyspace_that_is_ahead_of_the_clock_is_succeeded_beyond_its_revision() {
+    let cluster = start(1);
+    let folder = path(&cluster, "backups");
+    let restore = format!("restore {folder} --only=t --bump-revision={}", 1u64 << 52);
+    for line in
+        ["keyspace create t", &format!("backup {folder}"), "keyspace delete t", "trash empty --all", &restore]
+    {
+        run(&cluster, 0, line);
+    }
+    let mut seen = write(&cluster, 0, "t")[1];
+    for lines in [&["keyspace delete t", "keyspace create t"][..], &["trash restore keyspace/t --replace"]] {
+        lines.iter().for_each(|line| _ = run(&cluster, 0, line));
+        seen = assert_beyond(&cluster, 0, "t", seen);
+    }
+}
+
+#[test]
+fn a_restored_cluster_skips_once_no_member_of_0_5_answers_although_a_lease_has_expired() {
+    let Some(release) = folder("-0.5") else { return };
+    let source = start(1);
+    let old = program_of(&release, source.home());
+    let file = path(&source, "saved.db");
+    run_async(async {
+        let raw = source.raw(0);
+        raw.call(pb::LeaseGrantRequest { id: 7, ttl: 3 }).await.expect("a lease");
+        raw.call(pb::PutRequest { lease: 7, ..raw::put("leased", "1") }).await.expect("a put");
+        raw::save_snapshot(&source.endpoint(0), "", file.as_ref()).await.expect("a snapshot");
+    });
+    let seen = write(&source, 0, "default")[1];
+    let mut target = Cluster::prepare(setup(2));
+    target.set_binary(1, &old);
+    for at in 0..2 {
+        assert!(target.restore(at, file.as_ref(), &[]).status.success());
+        target.launch(at);
+    }
+    target.member_mut(0).says("a member runs an earlier release");
+    wait_until!(run(&target, 1, "get leased").is_empty(), TIMEOUT, "the lease does not expire");
+    target.set_binary(1, program().as_ref());
+    target.restart(1);
+    target.await_ready(0);
+    assert_beyond(&target, 0, "default", seen);
 }
 
 /// Returns a cluster whose member 0 is down and lacks the last writes, and whose others are lost.

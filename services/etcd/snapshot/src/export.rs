@@ -120,7 +120,8 @@ fn write_buckets<W: Write>(view: &View, pages: &mut Pages<W>) -> Result<u64, Sna
     for name in BUCKETS {
         let mut bucket = Tree::default();
         match name {
-            "key" => write_records(view, pages, &mut bucket)?,
+            // The records of an unfinished load are not the keyspace's.
+            "key" if view.meta().has_revisions() => write_records(view, pages, &mut bucket)?,
             "lease" => write_leases(view, pages, &mut bucket)?,
             "alarm" => write_alarms(view.meta(), pages, &mut bucket)?,
             "auth" => access::write_state(&view.meta().auth, pages, &mut bucket)?,

@@ -36,12 +36,10 @@ enum Action {
         /// Fill the new keyspace from this etcd or Quorate snapshot
         #[arg(long, value_name = "FILE")]
         snapshot: Option<PathBuf>,
-        /// Continue at the snapshot's revision, with its history, instead of skipping ahead
-        #[arg(long, requires = "snapshot")]
-        keep_history: bool,
-        /// Begin at revision 1, as `keyspace load` and `follow` need, even under a deleted keyspace's name
+        /// Skip no revisions: continue at those of the snapshot, or of a later `follow`, even under a deleted
+        /// keyspace's name
         #[arg(long)]
-        for_load: bool,
+        keep_history: bool,
     },
     /// Load an etcd or Quorate snapshot into a keyspace that has never been written to (`default` is allowed)
     Load {
@@ -117,16 +115,14 @@ impl Settings {
 
 async fn create(
     context: &Context,
-    mut request: pb::KeyspaceCreateRequest,
+    request: pb::KeyspaceCreateRequest,
     snapshot: Option<PathBuf>,
-    keep_history: bool,
 ) -> Result<(), ClientError> {
     let file = snapshot.as_deref().map(load::open).transpose()?;
-    request.skip_revisions &= file.is_none();
     let name = &request.name;
     let mut created = context.client.write(&request).await?.keyspace;
     if let Some(file) = file {
-        let loaded = load::file(&context.client.with_keyspace(name)?, file, keep_history).await;
+        let loaded = load::file(&context.client.with_keyspace(name)?, file, request.keep_history).await;
         let why = || format!("the keyspace {name} is there, and empty: see `quorate keyspace load`");
         loaded.map_err(|error| ClientError::Explained(Box::new(error), why()))?;
         created = Some(find(context, name).await?);
@@ -139,13 +135,9 @@ impl Keyspaces {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = &context.client;
         match self.action {
-            Action::Create { name, settings, snapshot, keep_history, for_load } => {
-                let request = pb::KeyspaceCreateRequest {
-                    name,
-                    settings: settings.over(None),
-                    skip_revisions: !for_load,
-                };
-                create(context, request, snapshot, keep_history).await
+            Action::Create { name, settings, snapshot, keep_history } => {
+                let request = pb::KeyspaceCreateRequest { name, settings: settings.over(None), keep_history };
+                create(context, request, snapshot).await
             }
             Action::Load { name, file, keep_history } => {
                 let revision =

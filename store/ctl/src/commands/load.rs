@@ -61,9 +61,8 @@ pub(super) async fn file(
 impl Load {
     pub(super) async fn begin(client: &Client, keep_history: bool) -> Result<Load, ClientError> {
         let connection = client.connect().await?;
-        let responses = connection
-            .converse(&pb::KeyspaceLoadRequest { blob: Bytes::new(), skip_revisions: !keep_history })
-            .await;
+        let responses =
+            connection.converse(&pb::KeyspaceLoadRequest { blob: Bytes::new(), keep_history }).await;
         let responses = responses.map_err(|status| connection.refused(&status))?;
         Ok(Load { connection, responses, sent: 0, reported: Instant::now(), is_refused: false })
     }

@@ -57,9 +57,13 @@ pub fn describe(application: &Application) -> pb::Application {
     }
 }
 
-pub fn save(application: &Application) -> pb::SavedApplication {
+pub fn save(application: &Application, predecessors: Vec<u64>) -> pb::SavedApplication {
     let secrets = application.credentials.iter().map(|it| String::from_utf8_lossy(&it.secret.0).into_owned());
-    pb::SavedApplication { application: Some(describe(application)), secrets: secrets.collect() }
+    pb::SavedApplication {
+        application: Some(describe(application)),
+        secrets: secrets.collect(),
+        predecessors,
+    }
 }
 
 pub fn restore(saved: pb::SavedApplication, id: u64) -> Result<Application, Status> {

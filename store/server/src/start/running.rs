@@ -108,7 +108,10 @@ impl Node {
             directory.replicas_for(&settings),
             &|member| self.cluster.fitness_of(member),
         );
-        self.node.runtime.block_on(Caller::member(&self.first()).set_first_revision(&name, false))?;
+        match self.node.runtime.block_on(Caller::member(&self.first()).set_first_revision(&name, false)) {
+            Err(ApiError::KeyspaceExists) => return Ok(()),
+            result => result?,
+        }
         let change = DirectoryChange::Create { name, settings, write_quorum, replicas };
         match self.node.runtime.block_on(self.first().propose_as_node(&Command::Keyspace(change)))?.outcome {
             Ok(_) | Err(quorate_kv::Error::KeyspaceExists) => Ok(()),

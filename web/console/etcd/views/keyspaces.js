@@ -53,7 +53,7 @@ function keyspacesView(words, { api, session, cluster, console }, list, actions)
   ];
   const create = async (/** @type {(name: string) => string} */ value) => {
     const settings = { replicas: Number(value("replicas")), quota_bytes: parseQuota(words, value("quota") || "0"), port: Number(value("port")) };
-    await api.change("keyspace/create", { name: value("name"), settings, skip_revisions: true });
+    await api.change("keyspace/create", { name: value("name"), settings });
     void list.load();
     await cluster.askState();
   };

@@ -2,7 +2,7 @@
 
 use quorate_harness::process::output;
 
-use super::application::{App, KINDS};
+use super::application::{App, KINDS, Kind};
 use super::machine::{Machine, cluster};
 
 /// Returns what a restore says besides its result.
@@ -41,4 +41,26 @@ fn a_restored_application_keeps_its_revocations() {
     {
         assert!(said.contains(subject), "{subject}: {said}");
     }
+}
+
+#[test]
+fn an_application_that_went_to_the_trash_before_the_run_lends_it_no_secret() {
+    let [machine] = cluster("");
+    let folder = machine.path("backups");
+    let withdrawn = machine.create_app("shop");
+    machine.ok("app delete shop");
+    let earlier = machine.json("trash list")["items"][0]["id"].clone();
+    let present = machine.create_app("shop");
+    present.write_all("saved");
+    machine.ok(&format!("backup {folder}"));
+    machine.ok("app delete shop");
+    let trash = machine.json("trash list");
+    let later = trash["items"].as_array().into_iter().flatten().find(|item| item["id"] != earlier);
+    machine.ok(&format!("trash empty app/shop --id {}", later.expect("two items")["id"]));
+    let said = restore(&machine, &format!("{folder} --only app/shop"));
+    assert!(said.contains("application shop come back as they were"), "{said}");
+    assert!(withdrawn.read(Kind::Bucket).is_err(), "the withdrawn login reads the bucket");
+    let restored = App::parse(&machine.ok("app env shop"));
+    restored.assert_has(&KINDS, &["saved"]);
+    present.assert_has(&[Kind::Bucket], &["saved"]);
 }

@@ -11,7 +11,7 @@ use quorate_admin::trash;
 use quorate_api::ApiError;
 use quorate_commit::Retirement;
 use quorate_kv::{Command, DirectoryChange, DirectoryEntry};
-use quorate_protocol::NodeId;
+use quorate_protocol::{Levels, NodeId};
 use quorate_wire::{PeerRequest, PeerResponse};
 use tonic::Status;
 
@@ -30,6 +30,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 const STILL_DRAINING: &str = "the keyspace has unfinished transactions with other keyspaces or topics, and \
     takes no new ones from now on: repeat the deletion once `quorate status` shows that all are served";
 
+const NO_TRASH_YET: &str = "the deletion would be final, because the trash is not on until every member has \
+    started once: start or remove those that `quorate member list` shows as unstarted";
+
 impl Caller<'_> {
     pub(super) async fn delete_keyspace(&self, name: String, is_forced: bool) -> Result<(), Status> {
         self.check_cluster()?;
@@ -38,11 +41,22 @@ impl Caller<'_> {
         let id = cluster.directory().keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?.id;
         self.check_login(id).await?;
         let Some(change) = trash::move_of(cluster, id).await? else {
+            if !is_forced {
+                self.check_founded()?;
+            }
             return self.remove_keyspace(name, is_forced).await;
         };
         self.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
         self.as_node().await_members().await;
         Ok(())
+    }
+
+    /// Fails while a founder that has never started keeps the cluster at its first level, which has no trash.
+    fn check_founded(&self) -> Result<(), Status> {
+        let cluster = &self.as_node().cluster;
+        let is_founding = cluster.node.level.get() == Levels::OWN.min
+            && cluster.members().iter().any(|member| member.name.is_empty());
+        if is_founding { Err(Guard::Deletion.refusal(NO_TRASH_YET)) } else { Ok(()) }
     }
 
     /// Deletes a keyspace for good. `name` is its name in the directory.

@@ -105,7 +105,7 @@ impl Caller<'_> {
         &self,
         name: String,
         settings: GroupSettings,
-        is_for_load: bool,
+        keeps_history: bool,
     ) -> Result<pb::Keyspace, Status> {
         let write_quorum = self.as_node().replica.view.write_quorum();
         let wanted = self.wanted_replicas(&settings);
@@ -121,7 +121,7 @@ impl Caller<'_> {
             let room = self.as_node().cluster.check_room(&replicas).await;
             room.map_err(|refusal| Status::resource_exhausted(format!("quorate: {refusal}")))?;
         }
-        self.set_first_revision(&name, is_for_load).await?;
+        self.set_first_revision(&name, keeps_history).await?;
         let change = DirectoryChange::Create { name: name.clone(), settings, write_quorum, replicas };
         self.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
         let created = self.new_keyspace(&name).await?;
@@ -232,8 +232,8 @@ impl pb::keyspaces_server::Keyspaces for Service {
         &self,
         request: Request<pb::KeyspaceCreateRequest>,
     ) -> Result<Response<pb::KeyspaceCreateResponse>, Status> {
-        let (caller, pb::KeyspaceCreateRequest { name, settings, skip_revisions }) = self.admit(request)?;
-        let keyspace = caller.create_keyspace(name, self::settings(settings)?, !skip_revisions).await?;
+        let (caller, pb::KeyspaceCreateRequest { name, settings, keep_history }) = self.admit(request)?;
+        let keyspace = caller.create_keyspace(name, self::settings(settings)?, keep_history).await?;
         Ok(Response::new(pb::KeyspaceCreateResponse { keyspace: Some(keyspace) }))
     }
 

@@ -71,10 +71,10 @@ impl Revisions {
 
     /// Raises the revision at which a load ends, and marks all earlier ones as compacted. Watchers then read
     /// again, instead of waiting for revisions that they have seen before.
-    fn apply_to(self, mut load: Load) -> Load {
+    fn apply_to(self, mut load: Load, first_revision: i64) -> Load {
         if let (Load::Finish(loaded), Revisions::Skipped { least }) = (&mut load, self) {
             let asked = loaded.revision.saturating_add(least);
-            loaded.revision = revision_after_loss(loaded.revision, wall_us()).max(asked);
+            loaded.revision = revision_after_loss(loaded.revision.max(first_revision), wall_us()).max(asked);
             loaded.compact_revision = loaded.revision;
         }
         load
@@ -105,7 +105,7 @@ pub async fn begin(
     let principal = caller.principal()?.clone();
     caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;
     let first = caller.patiently(parts.message()).await??.unwrap_or_default();
-    let revisions = Revisions::new(!first.skip_revisions, 0);
+    let revisions = Revisions::new(first.keep_history, 0);
     let parts = futures_util::stream::iter([Ok(first)]).chain(parts).map_ok(|part| part.blob).boxed();
     Ok(spawn(caller.as_node(), principal, parts, IfWritten::Refuse, revisions))
 }
@@ -155,10 +155,17 @@ impl Loading {
             }
             result => result?,
         }
+        let first_revision = self.group.state.read().meta().first_revision;
+        if first_revision > 1 && matches!(self.revisions, Revisions::Kept) {
+            return Err(Status::failed_precondition(
+                "quorate: the keyspace begins above the revisions of a deleted one: delete it, and create it with \
+                 --keep-history",
+            ));
+        }
         let file = self.receive(parts)?;
         let mut refused = None;
         let loaded = quorate_snapshot::commands(file, Path::new("what was sent"), &mut |load| {
-            self.load(self.revisions.apply_to(load)).map_err(|error| {
+            self.load(self.revisions.apply_to(load, first_revision)).map_err(|error| {
                 refused = Some(error);
                 SnapshotError::Refused
             })

@@ -20,18 +20,22 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Caller<'_> {
-    /// Sets the revision at which the next keyspace of this name is founded, if a deleted one had the name. A
-    /// load needs revision 1, and raises the revision itself.
+    /// Sets the revision at which the next keyspace of this name is founded, if a deleted one had the name.
     ///
     /// # Errors
-    /// Fails if the first group has no majority.
-    pub async fn set_first_revision(&self, name: &str, is_for_load: bool) -> Result<(), ApiError> {
+    /// Fails if the first group has no majority. Fails if the name is in use, because the keyspace that has
+    /// it might be deleted before the next one is created.
+    pub async fn set_first_revision(&self, name: &str, keeps_history: bool) -> Result<(), ApiError> {
         if self.as_node().node.level.get() < levels::LINEAGE {
             return Ok(());
         }
         self.confirm_read().await?;
-        if self.as_node().cluster.directory().lineage().last_deleted(name).is_some() {
-            let revision = if is_for_load { 1 } else { revision_after_loss(1, wall_us()) };
+        let directory = self.as_node().cluster.directory();
+        if directory.keyspace(name).is_some() {
+            return Err(ApiError::KeyspaceExists);
+        }
+        if let Some(last) = directory.lineage().last_deleted(name) {
+            let revision = if keeps_history { 1 } else { self.revision_after(&[last]).await };
             let change =
                 DirectoryChange::Lineage(LineageChange::NextRevision { name: name.into(), revision });
             self.propose(&Command::Keyspace(change)).await?.outcome?;
@@ -46,30 +50,45 @@ impl Caller<'_> {
     pub async fn skip_revisions_of_successor(&self, name: &str, id: u32) -> Result<(), Status> {
         let cluster = &self.as_node().cluster;
         let directory = cluster.directory();
-        let is_due = cluster.node.level.get() >= levels::LINEAGE && directory.has_successor(name, id);
-        let Some((_, entry)) = directory.iter().find(|(_, entry)| is_due && entry.id == id) else {
+        if cluster.node.level.get() < levels::LINEAGE || !directory.has_successor(name, id) {
             return Ok(());
-        };
-        let to = revision_after_loss(1, wall_us());
-        let has_skipped = |member: u64| async move {
-            let request = PeerRequest::SkipRevisions { to };
-            let answer = match member == cluster.member() {
-                true => cluster.host::<KeyspaceReplica>(id).map(|replica| replica.answer(request)),
-                false => cluster.node.peers.ask(id, NodeId(member), &request, ASK_TIMEOUT).await,
-            };
-            matches!(answer, Some(PeerResponse::Keyspace { revision, .. }) if revision >= to)
-        };
+        }
+        let successor = directory.keyspace(name).map(|it| it.id).or(directory.lineage().last_deleted(name));
+        let to = self.revision_after(&Vec::from_iter(successor.into_iter().chain([id]))).await;
         let deadline = Instant::now() + SKIP_TIMEOUT;
         while Instant::now() < deadline {
-            let mut answers = Vec::new();
-            for member in entry.replicas.iter().chain(&entry.leaving) {
-                answers.push(has_skipped(*member));
-            }
-            if join_all(answers).await.contains(&true) {
+            if self.highest_revision(&[id], PeerRequest::SkipRevisions { to }).await >= to {
                 return Ok(());
             }
             self.pause(CHECK_INTERVAL).await?;
         }
         Err(Status::unavailable("quorate: the keyspace has no majority, so it stays in the trash"))
+    }
+
+    /// Returns a revision beyond all of these keyspaces. They can be ahead of this member's clock, which must
+    /// be enough only for those that are gone or do not answer.
+    async fn revision_after(&self, ids: &[u32]) -> i64 {
+        revision_after_loss(self.highest_revision(ids, PeerRequest::Keyspace).await, wall_us())
+    }
+
+    /// Sends a request to all replicas of these keyspaces, and returns the highest revision in their answers.
+    async fn highest_revision(&self, ids: &[u32], request: PeerRequest) -> i64 {
+        let directory = self.as_node().cluster.directory();
+        let mut answers = Vec::new();
+        for (_, entry) in directory.iter().filter(|(_, entry)| ids.contains(&entry.id)) {
+            for member in entry.replicas.iter().chain(&entry.leaving) {
+                answers.push(self.ask_revision(entry.id, *member, &request));
+            }
+        }
+        join_all(answers).await.into_iter().flatten().fold(1, i64::max)
+    }
+
+    async fn ask_revision(&self, id: u32, member: u64, request: &PeerRequest) -> Option<i64> {
+        let cluster = &self.as_node().cluster;
+        let answer = match member == cluster.member() {
+            true => cluster.host::<KeyspaceReplica>(id)?.answer(request.clone()),
+            false => cluster.node.peers.ask(id, NodeId(member), request, ASK_TIMEOUT).await?,
+        };
+        if let PeerResponse::Keyspace { revision, .. } = answer { Some(revision) } else { None }
     }
 }

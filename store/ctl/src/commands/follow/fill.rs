@@ -47,6 +47,8 @@ pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientE
     }
     let revision = load.finish().await.map_err(|error| restored(error, source))?;
     say(&format!("loaded, at revision {revision}"));
+    // The snapshot can bring users, who replace the cluster's in a closed keyspace.
+    target.start_over();
     Ok(())
 }
 
@@ -74,7 +76,7 @@ pub(super) fn explain(error: ClientError, source: &Client) -> ClientError {
     }
     let why = format!(
         "{} has compacted changes that the target lacks, so the target must be filled again: delete and create the keyspace \
-         (with --for-load), or restore a new snapshot",
+         (with --keep-history), or restore a new snapshot",
         endpoints(source)
     );
     ClientError::Explained(Box::new(error), why)
@@ -96,8 +98,8 @@ async fn page(
 pub(super) async fn check_history(source: &Client, target: &Client, at: i64) -> Result<(), ClientError> {
     let other = |why: &str| {
         Err(ClientError::Input(format!(
-            "the target is not empty, and has another history than the source: {why}. Name a new keyspace, or an etcd that was \
-             restored from a snapshot of the source"
+            "the target is not empty, and has another history than the source: {why}. Name a keyspace that was created with \
+             --keep-history, or an etcd that was restored from a snapshot of the source"
         )))
     };
     let newest = revision(source).await?;

@@ -152,7 +152,7 @@ fn restore(task: &Task<'_>, saved: pb::KeyspaceSettings, first: &pb::KeyspaceRes
             _ = task.session.call(&pb::KeyspaceCreateRequest {
                 name: task.name.into(),
                 settings: Some(loading),
-                skip_revisions: false,
+                keep_history: first.keep_history,
             })?
         }
         Some(settings) if settings == loading => {}

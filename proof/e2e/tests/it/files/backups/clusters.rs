@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
+use quorate_api::proto::quorate::{KeyspaceCreateRequest, KeyspaceDeleteRequest};
+use quorate_harness::{Cluster, Setup, TIMEOUT, run_async, wait_until};
 use serde_json::Value;
 
 use super::{back_up, blank, fails, files_in, json, said, single, text};
-use crate::common::{ok, refused};
+use crate::common::{ok, refused, setup};
 use crate::files::store::{BUCKET, Store, small_blobs};
 
 fn ask(cluster: &Cluster, line: &str) -> Value {
@@ -97,6 +98,23 @@ fn a_cluster_that_is_founded_with_flags_has_a_trash_until_it_is_turned_off() {
     cluster.restart(0);
     back_up(&cluster);
     assert_eq!(shown(&cluster, "trash retention"), "off\n");
+}
+
+#[test]
+fn no_deletion_is_final_while_a_cluster_is_being_founded() {
+    let mut cluster = Cluster::prepare(setup(3));
+    (0..2).for_each(|at| cluster.launch(at));
+    (0..2).for_each(|at| cluster.await_ready(at));
+    shown(&cluster, "keyspace create k");
+    fails(&cluster, &["keyspace", "delete", "k"], &["would be final", "--force"]);
+
+    let hasty = Cluster::start(Setup { level: None, ..setup(1) });
+    run_async(async {
+        let raw = hasty.raw(0);
+        raw.call(KeyspaceCreateRequest { name: "k".into(), ..Default::default() }).await.expect("created");
+        raw.call(KeyspaceDeleteRequest { name: "k".into() }).await.expect("deleted");
+    });
+    hasty.ok(0, &["trash", "restore", "keyspace/k"]);
 }
 
 mod long {
