@@ -21,14 +21,13 @@ use bytes::Bytes;
 use quorate_protocol::Random;
 use quorate_protocol::codec::Malformed;
 use quorate_resp::{Reply, split_request};
-use quorate_table::{DATABASES, Eviction, Table};
+use quorate_table::{DATABASES, Edit, Eviction, SYSTEM, Table, Type};
 
 use crate::channels::Channels;
 use crate::contract::{Answer, ClientId, Conditions, Outgoing, Postponed, Response};
 use crate::database::{Backlog, Class, Counters, Database, IS_OPEN, LARGE_REPLY_BYTES};
 use crate::environment::Environment;
 use crate::interpreter::{Busy, Scripting};
-use crate::server::transfer::await_commit;
 use crate::session::Client;
 use crate::settings::{Durability, Reads, Settings};
 use crate::sharding::{ShardRole, Sharding};
@@ -42,7 +41,6 @@ use crate::waits::Waits;
 use crate::watches::Watches;
 pub(crate) use commits::Fate;
 pub(crate) use ownership::NOT_SERVED;
-use ownership::needs_login;
 
 /// A call executes no further request once its replies have this size.
 const ANSWER_BYTES: usize = 256 << 10;
@@ -91,6 +89,12 @@ pub struct Engine {
     committed: u64,
     /// The clients that are or were blocked until a position is committed.
     pub(crate) commit_waits: BTreeSet<(u64, ClientId)>,
+}
+
+/// Makes the reply wait for a commit under every durability, by a dummy write to the hidden database.
+pub(crate) fn await_commit(db: &mut Database) {
+    db.write_in(SYSTEM, b"barrier", Edit::Create(Type::String));
+    db.write_in(SYSTEM, b"barrier", Edit::Delete);
 }
 
 fn user_id(client: &Client) -> Option<u64> {
@@ -363,10 +367,7 @@ impl Engine {
         let mut args = Vec::new();
         let mut rest = requests;
         let mut unfetched = requests.len();
-        let has_current_users = self.has_current_users();
-        if has_current_users {
-            self.users.log_in_without_password(&mut client.profile);
-        }
+        self.try_default_login(client);
         let login = user_id(client);
         while !rest.is_empty() && !client.closes && reply.mark() < ANSWER_BYTES && !self.db.has_worked_long()
         {
@@ -380,8 +381,7 @@ impl Engine {
             {
                 return Ok(Some(Response::Closed));
             }
-            let is_unchecked = !has_current_users && needs_login(client, &args);
-            match is_unchecked || self.is_shard() && self.must_decline(client, &args) {
+            match self.is_shard() && self.must_decline_as_leader(client, &args) {
                 true if rest.len() < requests.len() => break,
                 true => return Ok(Some(self.decline(client))),
                 false => {}

@@ -17,6 +17,8 @@ use crate::session::Client;
 const RETURN_WORDS: usize = 10_000;
 const RETURN_BYTES: usize = 1 << 20;
 
+type Words = Vec<Vec<u8>>;
+
 /// The command that undoes a pop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Inverse {
@@ -82,7 +84,7 @@ struct Pop {
 
 impl Pop {
     /// Returns the key, and the further arguments of the inverse.
-    fn into_arguments(self) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
+    fn into_arguments(self) -> Option<(Vec<u8>, Words)> {
         let mut words = Vec::new();
         flatten(Frame::parse(&self.reply).ok()??.0, &mut words);
         // The last element must be pushed first. This also puts each score before its member.
@@ -92,7 +94,7 @@ impl Pop {
     }
 }
 
-fn flatten(frame: Frame, words: &mut Vec<Vec<u8>>) {
+fn flatten(frame: Frame, words: &mut Words) {
     match frame {
         Frame::Bulk(word) | Frame::Double(word) => words.push(word),
         Frame::Array(items) | Frame::Set(items) => items.into_iter().for_each(|item| flatten(item, words)),
@@ -171,7 +173,7 @@ impl Pops {
 
     /// Returns the requests with which an operator undoes the pops. They must be executed in this order.
     pub fn into_returns(self) -> Vec<Bytes> {
-        let mut batches: BTreeMap<_, Vec<(usize, Vec<Vec<u8>>)>> = BTreeMap::new();
+        let mut batches: BTreeMap<_, Vec<(usize, Words)>> = BTreeMap::new();
         for pop in self.unwritten.into_iter().rev() {
             let target = (pop.db, pop.inverse);
             let size = pop.reply.len();

@@ -175,7 +175,9 @@ fn a_reply_counts_until_its_last_byte_is_written_and_a_popped_one_is_marked() {
         let answer = Answer { consumed: u32::MAX, replies: vec![0; 1 << 20].into(), ..Answer::default() };
         connection.on_response(1, Response::Answer(answer), 0);
         connection.on_written((1 << 20) - 1);
-        assert_eq!((connection.memory(), connection.has_removals()), (1 << 20, has_removals));
+        assert_eq!((connection.output_memory(), connection.has_removals()), (1 << 20, has_removals));
+        // A pop also has a record by which it can be undone.
+        assert_eq!(connection.memory().cmp(&(1 << 20)), (line == "LPOP a").cmp(&false));
         connection.on_written(1);
         assert_eq!((connection.memory(), connection.has_removals()), (0, false));
     }

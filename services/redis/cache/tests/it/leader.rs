@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_cache::{Address, Cache, Call, Chunk, Clock, Event, Input, Limits, Mark, Output, Request};
-use quorate_commands::{ClientId, LocalCall, Origin, Response, UnixTime, new_session};
+use quorate_commands::{ClientId, LocalCall, Origin, Response, SessionUpdate, UnixTime, new_session};
 use quorate_protocol::codec::Reader;
 use quorate_resp::encode_request;
 use quorate_table::{BatchWriter, Edit, Mutation, SYSTEM, Table};
@@ -159,9 +159,15 @@ fn a_deposed_leader_answers_bounded_reads_once_its_table_has_reached_a_recent_ma
     let mut replica = Leader::new(Limits::default());
     replica.call(1, "CONFIG SET reads bounded=100 requirepass ");
     replica.commit();
+    // Only a leader logs a client in.
+    let first = Call { session: Some(new_session(Origin::default())), requests: Bytes::new(), waited_ms: 0 };
+    replica.request(3, Request::Call(first));
+    let Some((3, Response::Answer(answer))) = replica.responses.pop() else { panic!("no answer") };
+    let (SessionUpdate::Append(session) | SessionUpdate::Replace(session)) = answer.session else {
+        panic!("no login");
+    };
     replica.call(2, "SET a 1");
     replica.step(Input::Journal(Event::Role { round: None, end: replica.end }));
-    let session = new_session(Origin::default());
     let requests = b"*1\r\n$6\r\nDBSIZE\r\n";
     let call = LocalCall { client: 3, session: &session, requests, has_leader: true };
     // Tries a local read. Returns its replies, if any, and how many confirmations the replica requested.

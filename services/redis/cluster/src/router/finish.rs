@@ -68,12 +68,7 @@ impl Router {
                 self.note_pop(first);
                 Some(self.round.take_reply(first))
             }
-            Finish::Checked(request) => {
-                let refusal = self.take_replies(parts).into_iter().find(|reply| is_error(reply));
-                let retry = Retry { is_checked: true, ..Retry::new(Some(request), self.now_ms, self.now_ms) };
-                self.retry = refusal.is_none().then_some(retry);
-                refusal
-            }
+            Finish::Checked(request) => self.finish_check(request, parts),
             Finish::Merge(merge) => self.merge(&merge, parts),
             Finish::Internal { is_required } => {
                 let has_failed = self.take_replies(parts).iter().any(|reply| is_error(reply));
@@ -118,6 +113,14 @@ impl Router {
                 Some(reply)
             }
         }
+    }
+
+    /// Returns the first refusal, or else has the split write planned again.
+    fn finish_check(&mut self, request: Bytes, parts: Range<usize>) -> Option<Bytes> {
+        let refusal = self.take_replies(parts).into_iter().find(|reply| is_error(reply));
+        let retry = Retry { is_checked: true, ..Retry::new(Some(request), self.now_ms, self.now_ms) };
+        self.retry = refusal.is_none().then_some(retry);
+        refusal
     }
 
     fn finish_probe(&mut self, part: usize) -> Option<Bytes> {

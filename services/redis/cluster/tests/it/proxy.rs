@@ -148,10 +148,10 @@ fn a_split_write_is_refused_as_a_whole() {
 fn a_part_that_fills_its_shard_does_not_stop_the_next() {
     let mut world = World::new(true);
     world.configure("maxmemory", "9000000");
-    world.check(1, "SETRANGE b 8900000 x", "8900001");
+    world.check(1, "SETRANGE b 6000000 x", "6000001");
     // These keys have different slots of the same shard as `b`.
     let mut request = Vec::new();
-    quorate_resp::encode_request(&["MSET", "f", &"x".repeat(200_000), "s", "1"], &mut request);
+    quorate_resp::encode_request(&["MSET", "f", &"x".repeat(4_000_000), "s", "1"], &mut request);
     world.routers[1].input().extend_from_slice(&request);
     world.check(1, "EXISTS f s; SET s 2", "OK; 2; OOM");
 }

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 
 use quorate_resp::{Reply, split_request};
 
-use super::{ANSWER_BYTES, Engine, needs_login};
+use super::{ANSWER_BYTES, Engine};
 use crate::access::Source;
 use crate::args::is;
 use crate::command::flags::NOT_QUEUED;
@@ -189,7 +189,7 @@ impl Engine {
             "script|kill" | "function|kill" => Some(Treatment::Kill),
             _ if client.profile.origin.is_operator => None,
             "auth" | "hello" | "select" | "client|setinfo" | "client|setname" => {
-                let knows_users = self.has_current_users() || !needs_login(client, args);
+                let knows_users = !self.must_defer_login(client, args);
                 (is_new && knows_users && self.users.changed_at <= self.committed).then_some(Treatment::Run)
             }
             // Redis's sentinels are separate processes, which are never busy.

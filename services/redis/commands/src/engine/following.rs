@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_resp::split_request;
 
-use super::{ANSWER_BYTES, Engine, needs_login};
+use super::ownership::needs_login;
+use super::{ANSWER_BYTES, Engine};
 use crate::command::flags::{BLOCKING, MAY_WRITE, READ, WRITE};
 use crate::command::{Args, Command, Handler};
 use crate::contract::{Answer, Conditions, LocalCall, Response};

@@ -171,6 +171,20 @@ impl Engine {
         !self.shard_role.is_further || self.sharding.adopted.is_some()
     }
 
+    pub(super) fn try_default_login(&self, client: &mut Client) {
+        if self.has_current_users() {
+            self.users.log_in_without_password(&mut client.profile);
+        }
+    }
+
+    pub(super) fn must_defer_login(&self, client: &Client, args: Args) -> bool {
+        !self.has_current_users() && needs_login(client, args)
+    }
+
+    pub(super) fn must_decline_as_leader(&mut self, client: &Client, args: Args) -> bool {
+        self.must_defer_login(client, args) || self.must_decline(client, args)
+    }
+
     /// Returns true if a request must go to another shard, or be repeated later.
     pub(super) fn must_decline(&mut self, client: &Client, args: Args) -> bool {
         let Some(shard) = self.db.shard.as_ref().filter(|_| is_routed(client)) else { return false };

@@ -27,7 +27,7 @@ use crate::args::{database, integer32, is};
 use crate::command::flags::{ADMIN, MAY_WRITE, NO_SCRIPT, READ, REPEATABLE, WRITE};
 use crate::command::{Args, Command, Keys, container, server};
 use crate::database::{Database, system_hash};
-use crate::engine::{Engine, NOT_SERVED};
+use crate::engine::{Engine, NOT_SERVED, await_commit};
 use crate::error::{Error, Result, SYNTAX};
 use crate::registry::{help, resolve};
 use crate::session::Client;
@@ -108,12 +108,6 @@ pub(super) fn check_operator(client: &Client) -> Result {
     let refusal =
         Error::text("NOPERM only `quorate backup`, `quorate restore` and `quorate cache` may do this");
     client.profile.origin.is_operator.then_some(()).ok_or(refusal)
-}
-
-/// Makes the reply wait for a commit under every durability, by a dummy write to the hidden database.
-pub(crate) fn await_commit(db: &mut Database) {
-    db.write_in(SYSTEM, b"barrier", Edit::Create(Type::String));
-    db.write_in(SYSTEM, b"barrier", Edit::Delete);
 }
 
 fn barrier(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {

@@ -48,7 +48,9 @@ fn no_command_sees_expired_fields_however_many_there_are() {
 #[test]
 fn a_follower_hides_expired_fields() {
     for count in [3, 600] {
-        let replies = offer(&mut with_expired(count), false, "READONLY;HLEN h;HGET h 1;HKEYS h;EXISTS gone");
+        let mut driver = with_expired(count);
+        assert_eq!(driver.ask(OPERATOR, "CONFIG SET reads any"), "OK");
+        let replies = offer(&mut driver, false, "READONLY;HLEN h;HGET h 1;HKEYS h;EXISTS gone");
         assert_eq!(replies, "+OK :1 $-1 *1 $4 kept :0");
     }
 }

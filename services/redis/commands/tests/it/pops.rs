@@ -61,7 +61,7 @@ fn only_unwritten_pops_outside_transactions_are_undone_and_in_their_database() {
     let written = "+OK\r\n$1\r\na\r\n$1\r\nb\r".len();
     driver.conditions.is_disk_full = true;
     lose_replies(&mut driver, "SELECT 3; LPOP l; LPOP l; MULTI; RPOP l; EXEC; SELECT 4", written);
-    assert_eq!(driver.ask(OPERATOR, "LRANGE l 0 -1"), "[b c]");
+    assert_eq!(driver.ask(OPERATOR, "LRANGE l 0 -1"), "['b' 'c']");
     let client = driver.connect();
     assert!(driver.ask(client, "TRANSFER RETURN 3 LPUSH l x").starts_with("-NOPERM"));
 }

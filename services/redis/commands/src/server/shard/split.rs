@@ -17,6 +17,9 @@ use crate::registry::resolve;
 use crate::session::Client;
 
 fn check_routed(engine: &Engine, client: &Client) -> Result {
+    if !engine.users.is_logged_in(&client.profile) {
+        return Err("NOAUTH Authentication required.".into());
+    }
     let is_routed = engine.is_shard() && !client.profile.is_in_transaction;
     is_routed.then_some(()).ok_or(Error::text("NOPERM only the proxy of a sharded cache may send this"))
 }
