@@ -70,6 +70,9 @@ pub(super) fn read(path: &str) -> Result<Values, FlagError> {
 
 impl Values {
     fn set_section(&mut self, section: &str, names: &[(&str, &str)], value: &Yaml) -> Result<(), FlagError> {
+        if !matches!(value, Yaml::Hash(_) | Yaml::Null) {
+            return self.set_key("", section, value);
+        }
         for (key, value) in value.as_hash().into_iter().flatten() {
             let key = scalar(key).unwrap_or_default();
             let written = format!("{section}: {key}");
@@ -84,8 +87,7 @@ impl Values {
         let Some(flag) = canonical(name, &mut self.warnings) else {
             let is_off = matches!(value, Yaml::Null | Yaml::Boolean(false)) || value.as_str() == Some("");
             if !is_off && (super::is_protective(written) || written.contains("transport-security")) {
-                let why =
-                    "no setting has this name, so it would protect nothing: correct or remove it".into();
+                let why = "this is no setting, so it would protect nothing: correct or remove it".into();
                 return Err(FlagError::Unsupported { flag: format!("\"{written}\" in --config-file"), why });
             }
             self.warnings.push(format!("\"{written}\" in --config-file means nothing here: it is ignored"));
@@ -179,7 +181,9 @@ client-transport-security:
   key-file: k.pem
   client-cert-auth: true
   trusted-ca-file: ca.pem
-peer-transport-security: {auto-tls: true, foo: 1}
+peer-transport-security: {auto-tls: true}
+socket-options: {foo: 1}
+listen-peer-urls: https://127.0.0.1:3
 ";
         let Serve { config, log, warnings } = serve(text).expect("a good file");
         assert_eq!((config.name.as_str(), config.heartbeat_interval_ms, config.max_txn_ops), ("n1", 50, 128));
@@ -191,7 +195,7 @@ peer-transport-security: {auto-tls: true, foo: 1}
         assert_eq!(config.client_tls.trusted_ca_file.as_deref(), Some(Path::new("ca.pem")));
         assert!(config.client_tls.client_cert_auth && config.peer_tls.auto);
         let warnings = warnings.join("\n");
-        for word in ["\"nonsense\"", "\"peer-transport-security: foo\"", "--name"] {
+        for word in ["\"nonsense\"", "\"socket-options: foo\"", "--name"] {
             assert!(warnings.contains(word), "{warnings}");
         }
     }
@@ -232,6 +236,8 @@ experimental-watch-progress-notify-interval: 5e+09
             ("- name", "name: value"),
             ("heartbeat-interval: soon", "heartbeat-interval"),
             ("name: {a: b}", "write a text"),
+            ("peer-transport-security: {foo: 1}", "would protect nothing"),
+            ("client-transport-security: [client-cert-auth: true]", "would protect nothing"),
         ] {
             let error = serve(text).expect_err(text).to_string();
             assert!(error.contains(word), "{text}: {error}");
