@@ -81,7 +81,7 @@ pub struct Health {
     /// The voters that are *current*: they are running, and their replicas are up to date.
     pub current: Vec<u64>,
     /// All voters that are not in `current`: they are down or their state is unknown, they lag far behind,
-    /// their leader does not reach them, they have dropped out, or they have lost data.
+    /// their leader does not reach them, they have dropped out or are barred, or they have lost data.
     pub absent: Vec<u64>,
     /// How many more members can be lost while the up-to-date replicas remain a quorum. `None` if they are
     /// not a quorum now.
@@ -206,6 +206,10 @@ impl Assessor<'_> {
         self.survey.report(member).is_some_and(|report| report.is_outdated)
     }
 
+    fn is_barred(&self, member: u64, group: GroupId) -> bool {
+        group != FIRST_GROUP && self.survey.directory.outdated().contains_key(&member)
+    }
+
     fn group(&self, entry: &DirectoryEntry) -> Finding {
         let reported = |member: &u64| Some((*member, self.survey.report(*member)?.replicas.get(&entry.id)?));
         let mut all: BTreeMap<u64, &ReplicaReport> =
@@ -236,6 +240,7 @@ impl Assessor<'_> {
         let is_current = |node: NodeId| {
             can_vote(node)
                 && !self.is_outdated(node.0)
+                && !self.is_barred(node.0, entry.id)
                 && !all.values().any(|replica| replica.lagging.contains(&node))
                 && !leaders.iter().any(|leader| self.links.is_broken(*leader, node.0))
         };

@@ -184,3 +184,13 @@ fn the_encodings_are_those_of_level_7() {
     check("tests/encodings/report-level-7.txt", &Form::of(variant), [FullReport(report)]);
     check("tests/encodings/dropouts-level-7.txt", &Form::of(variant), Dropout::ALL);
 }
+
+#[test]
+fn a_barred_member_is_current_only_in_the_first_group() {
+    let mut cluster = Cluster::of(3);
+    let id = cluster.create(GroupKind::Keyspace, "a", &[1, 2, 3]);
+    cluster.change(&DirectoryChange::Outdated { members: vec![3], index: 9 });
+    assert_eq!(cluster.health(FIRST_GROUP), (State::Healthy, Some(1)));
+    assert_eq!(cluster.health(id), (State::UnderReplicated, Some(0)));
+    assert_eq!(cluster.stoppable(), [3]);
+}

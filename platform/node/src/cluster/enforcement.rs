@@ -1,11 +1,11 @@
 //! Makes a deletion, or the withdrawal of a right, take effect on all members before its command succeeds.
 //!
 //! 1. The member that has made the change asks every member to confirm that it has applied it, and that its
-//!    services have followed.
-//! 2. Those that do not are recorded as outdated in the directory, and the others confirm that, too. From then
-//!    on they bar the outdated members from all groups but the first.
-//! 3. An outdated member that finds itself in the record has applied the change. Once the requests that it has
-//!    admitted before have expired, it ends its own record.
+//!    services have followed. It asks those that it does not reach through the first group's leader.
+//! 2. Those that do not are recorded as outdated in the directory, and the others confirm that, too. From
+//!    then on they bar the outdated members from all groups but the first.
+//! 3. An outdated member that finds itself in the record has applied the change. Once the requests that it
+//!    has admitted before have expired, it ends its own record.
 //!
 //! Leases would bound how stale a member can be, but every group would then stop with the first one.
 
@@ -20,27 +20,31 @@ use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, GroupKind,
 use quorate_protocol::{NodeId, layout};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Cluster, NotApplied};
 use crate::node::ManagerInput;
 use crate::node::rpc::Interface;
 
-/// A member must confirm a change within this many of its answer timeouts.
+/// A member must apply a change within this many of its answer timeouts. Its services then have a request
+/// timeout to follow, since all members may be busy with the same large replica.
 const CONFIRMATION_TIMEOUTS: u32 = 2;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 struct Confirmations;
 
-/// Asks a member to answer once it has followed the first group's log up to `index`.
+/// Asks for an answer once `member` has followed the first group's log up to `index`. If that is not the
+/// called member, it forwards the request.
+#[derive(Clone, Copy)]
 struct Confirm {
+    member: u64,
     index: u64,
 }
 
 struct Empty {}
 
-layout!(struct Confirm { index });
+layout!(struct Confirm { member, index });
 layout!(
     struct Empty {}
 );
@@ -59,6 +63,8 @@ pub(super) struct Enforcement {
     followed: watch::Sender<u64>,
     /// While this member is outdated: the index in its record, and the task that ends the record.
     rejoining: Mutex<Option<(u64, AbortHandle)>>,
+    /// See [`Cluster::presume_outdated`].
+    presumed: Mutex<BTreeSet<u64>>,
 }
 
 /// Why a change that has been made may not be in effect everywhere.
@@ -87,7 +93,9 @@ impl Cluster {
         if self.node.level.get() < levels::OUTDATED_MEMBERS {
             return Ok(());
         }
-        let outdated = self.confirm_or_bar().await?;
+        // The change is made, so this task goes on even if the caller gives up.
+        let task = self.node.runtime.spawn(Arc::clone(self).confirm_or_bar());
+        let outdated = task.await.unwrap_or(Err(NotApplied("the member stops")))?;
         let is_open = |(name, entry): &(&str, &DirectoryEntry)| {
             GroupKind::of(name).has_consensus() && entry.may_commit_among(&outdated)
         };
@@ -103,15 +111,19 @@ impl Cluster {
     }
 
     /// Returns the members that have not confirmed, after all others have barred them.
-    async fn confirm_or_bar(self: &Arc<Self>) -> Result<Vec<u64>, NotApplied> {
+    async fn confirm_or_bar(self: Arc<Self>) -> Result<Vec<u64>, NotApplied> {
         let index = self.applied_index();
         let before = self.directory();
         let mut asked = Vec::from_iter(self.members().iter().filter(|it| it.is_started()).map(|it| it.id));
         let mut outdated = Vec::new();
         loop {
+            self.await_return().await?;
             let members = self.unconfirmed(&asked).await;
             if members.is_empty() {
                 break;
+            }
+            if self.is_outdated() {
+                continue;
             }
             asked.retain(|member| !members.contains(member));
             outdated.extend(&members);
@@ -129,16 +141,36 @@ impl Cluster {
         stored.max(self.first.applied.load(Ordering::SeqCst))
     }
 
+    fn is_outdated(&self) -> bool {
+        self.directory().outdated().contains_key(&self.member())
+    }
+
+    /// Waits until this member is not outdated. Until then the others refuse its calls, so it would bar them
+    /// all.
+    async fn await_return(&self) -> Result<(), NotApplied> {
+        let deadline = Instant::now() + 2 * self.node.request_timeout();
+        while self.is_outdated() {
+            if Instant::now() >= deadline {
+                return Err(NotApplied("this member is still catching up"));
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     /// Returns those of `members` that do not confirm in time all that this member has applied.
     async fn unconfirmed(self: &Arc<Self>, members: &[u64]) -> Vec<u64> {
         let index = self.applied_index();
-        let ask = |member: u64| {
-            // `Rpc::call` must not be cancelled, so it runs in a task that outlives the timeout.
-            let answer = self.node.runtime.spawn(Arc::clone(self).ask_to_confirm(member, index));
-            async move {
-                let answer = timeout(self.confirmation_timeout(), answer).await;
-                (!matches!(answer, Ok(Ok(true)))).then_some(member)
+        let ask = |member: u64| async move {
+            let confirm = Confirm { member, index };
+            let mut is_confirmed = self.ask_to_confirm(member, confirm).await;
+            if !is_confirmed
+                && !self.can_ask(member)
+                && let Some(leader) = self.first.leadership.leader()
+            {
+                is_confirmed = self.ask_to_confirm(leader, confirm).await;
             }
+            (!is_confirmed).then_some(member)
         };
         join_all(members.iter().copied().map(ask)).await.into_iter().flatten().collect()
     }
@@ -147,40 +179,75 @@ impl Cluster {
         self.node.answer_timeout() * CONFIRMATION_TIMEOUTS
     }
 
-    async fn ask_to_confirm(self: Arc<Self>, member: u64, index: u64) -> bool {
-        if member == self.member() {
-            return self.follow_up_to(index).await;
+    fn can_ask(&self, member: u64) -> bool {
+        member == self.member() || self.node.peers.is_responsive(NodeId(member))
+    }
+
+    /// Returns true if a member confirms. `through` is the member itself, or one that forwards the request.
+    async fn ask_to_confirm(self: &Arc<Self>, through: u64, confirm: Confirm) -> bool {
+        if through == self.member() {
+            return confirm.member == through && self.follow_up_to(confirm.index).await;
         }
-        self.node.peers.is_responsive(NodeId(member))
-            && matches!(self.rpc.call::<Confirmations>(member, &Confirm { index }).await, Ok(Ok(_)))
+        // `Rpc::call` must not be cancelled, so it runs in a task that outlives the timeout.
+        let mut answer = self.node.runtime.spawn(Arc::clone(self).call_to_confirm(through, confirm));
+        let deadline = Instant::now() + self.node.request_timeout();
+        while self.can_ask(through) && Instant::now() < deadline {
+            if let Ok(answer) = timeout(self.confirmation_timeout(), &mut answer).await {
+                return answer.unwrap_or(false);
+            }
+        }
+        false
+    }
+
+    async fn call_to_confirm(self: Arc<Self>, through: u64, confirm: Confirm) -> bool {
+        let deadline = Instant::now() + self.confirmation_timeout();
+        while self.can_ask(through) && Instant::now() < deadline {
+            match self.rpc.call::<Confirmations>(through, &confirm).await {
+                Ok(answer) => return answer.is_ok(),
+                // The peer may not have followed this member's return yet.
+                Err(_) => sleep(RETRY_INTERVAL).await,
+            }
+        }
+        false
     }
 
     /// Returns true once this member's services have followed the directory up to `index`.
     async fn follow_up_to(&self, index: u64) -> bool {
-        let followed = async {
+        if self.applied_index() < index {
             // The read makes the leader send its commit index at once.
-            if self.applied_index() < index && self.first.confirm_read().await.is_err() {
+            let read = timeout(self.confirmation_timeout(), self.first.confirm_read()).await;
+            if !matches!(read, Ok(Ok(_))) {
                 return false;
             }
-            self.node.manager.send(ManagerInput::Directory);
-            self.enforcement.followed.subscribe().wait_for(|followed| *followed >= index).await.is_ok()
-        };
-        timeout(self.confirmation_timeout(), followed).await.unwrap_or(false)
+        }
+        let mut followed = self.enforcement.followed.subscribe();
+        self.node.manager.send(ManagerInput::Directory);
+        let reached = followed.wait_for(|followed| *followed >= index);
+        timeout(self.node.request_timeout(), reached).await.is_ok_and(|reached| reached.is_ok())
     }
 
     pub(super) fn serve_confirmations(self: &Arc<Self>) {
         let cluster = Arc::clone(self);
-        self.rpc.serve::<Confirmations, _>(&self.node.runtime, move |Confirm { index }| {
+        self.rpc.serve::<Confirmations, _>(&self.node.runtime, move |confirm: Confirm| {
             let cluster = Arc::clone(&cluster);
-            async move { if cluster.follow_up_to(index).await { Ok(Empty {}) } else { Err(Empty {}) } }
+            async move {
+                cluster.ask_to_confirm(confirm.member, confirm).await.then_some(Empty {}).ok_or(Empty {})
+            }
         });
     }
 
-    /// Bars the outdated members, and confirms the first group's log up to `applied`. Call it once the services
-    /// have followed `directory`, which is the one at that index.
+    /// Bars these members too, from the next [`set_followed`](Self::set_followed) on. A member that restarts
+    /// may have confirmed their record, and yet need a leader of the first group to apply it again.
+    pub fn presume_outdated(&self, members: BTreeSet<u64>) {
+        *self.enforcement.presumed.lock() = members;
+    }
+
+    /// Bars the outdated members, and confirms the first group's log up to `applied`. Call it once the
+    /// services have followed `directory`, which is the one at that index.
     pub fn set_followed(self: &Arc<Self>, directory: &Directory, applied: u64) {
         let own = self.member();
-        let others = directory.outdated().keys().filter(|member| **member != own);
+        let presumed = self.enforcement.presumed.lock().clone();
+        let others = directory.outdated().keys().chain(&presumed).filter(|member| **member != own);
         self.node.peers.set_barred(&BTreeSet::from_iter(others.copied().map(NodeId)));
         self.enforcement.followed.send_replace(applied);
 
@@ -194,8 +261,8 @@ impl Cluster {
         }
     }
 
-    /// Ends this member's record as outdated. If it has served clients, their requests may still be waiting for a
-    /// leader.
+    /// Ends this member's record as outdated. If it has served clients, their requests may still be waiting
+    /// for a leader. It goes on until it is aborted, since a concurrent command can restore the same record.
     async fn rejoin(self: Arc<Self>, index: u64, has_served: bool) {
         if has_served {
             tracing::warn!(
@@ -204,7 +271,8 @@ impl Cluster {
             sleep(self.node.request_timeout()).await;
         }
         let change = Command::Keyspace(DirectoryChange::UpToDate { member: self.member(), index });
-        while self.propose(&change).await.is_err() && !self.first.is_stopping() {
+        while !self.first.is_stopping() {
+            let _ = self.propose(&change).await;
             sleep(RETRY_INTERVAL).await;
         }
     }

@@ -33,8 +33,8 @@ const FIRST_DELAY: Duration = Duration::from_secs(10);
 /// The pause after a round of comparisons is at least this many times as long as that round.
 const MIN_PAUSE_FACTOR: u32 = 20;
 
-/// Calls `compare` for the replicas of a kind, one after the other, for as long as the member runs: soon after its
-/// start for all of them, and then at every `--corrupt-check-time` for those that it leads.
+/// Calls `compare` for the replicas of a kind, one after the other, for as long as the member runs: soon
+/// after its start for all of them, and then at every `--corrupt-check-time` for those that it leads.
 pub async fn compare_regularly<T, F: Future<Output = ()>>(
     first: &Replica,
     replicas: impl Fn() -> Vec<T>,
@@ -147,9 +147,13 @@ impl Replica {
         hash.map_or(PeerResponse::NotFound, PeerResponse::HashKv)
     }
 
-    /// Compares this member's data with the data of the other replicas, until all have answered or `is_enough`
-    /// returns true. Members that do not answer in time are left out.
+    /// Compares this member's data with the data of the other replicas, until all have answered or
+    /// `is_enough` returns true. Members that do not answer in time are left out.
     pub async fn take_census(self: &Arc<Self>, is_enough: impl Fn(&Census) -> bool) -> Option<Census> {
+        if self.view.replicas().iter().eq([&NodeId(self.member())]) {
+            // The hash would read all data, and be compared with nothing.
+            return Some(Census { members: 1, by_hash: [(0, vec![self.member()])].into() });
+        }
         let begun = Instant::now();
         let replica = Arc::clone(self);
         let ours = tokio::task::spawn_blocking(move || replica.hash_state(i64::MAX)).await.ok()??;

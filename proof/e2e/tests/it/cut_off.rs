@@ -1,5 +1,5 @@
-//! Tests that a command which takes something away succeeds only if members that are cut off cannot go on without
-//! it.
+//! Tests that a command which takes something away succeeds only if members that are cut off cannot go on
+//! without it.
 
 use std::time::{Duration, Instant};
 
@@ -50,6 +50,10 @@ impl Network {
         self.retry(0, &format!("keyspace move k {members}"));
         self.retry(through, "put a 1 --keyspace k");
     }
+
+    fn has_barred(&self, at: usize, member: &str) -> bool {
+        self.cluster.log(at).contains(&format!("member {member} has missed a change"))
+    }
 }
 
 #[test]
@@ -62,9 +66,50 @@ fn a_deletion_fails_while_a_majority_of_the_keyspace_is_cut_off() {
     assert!(refusal.contains("m3") && refusal.contains("m4"), "{refusal}");
 }
 
-/// Member 4 comes back to a majority of the keyspace, while the default keyspace has none.
+#[test]
+fn a_broken_link_of_the_asked_member_bars_nobody() {
+    let network = Network::start(3);
+    network.retry(0, "user add ann:a");
+    network.cut(&[0], &[2]);
+    // Both can write only once member 1 leads.
+    [0, 2, 0].into_iter().for_each(|at| network.cluster.await_write(&[at]));
+    network.run(0, "user delete ann --command-timeout=60s").expect("all confirm it");
+    assert!(!network.has_barred(0, "m2"));
+}
+
+#[test]
+fn a_command_through_a_barred_member_bars_no_other() {
+    let mut network = Network::start(3);
+    network.place("m0 m1 m2", 2);
+    ["user add ann:a", "user add bob:b"].into_iter().for_each(|line| _ = network.retry(0, line));
+    network.cut(&[2], &[0, 1]);
+    network.cluster.await_write(&[0]);
+    network.run(0, "user delete ann --command-timeout=60s").expect("a majority confirms it");
+    assert!(network.has_barred(0, "m2"));
+    network.proxies.heal();
+    network.cluster.member_mut(2).says("rejoins once");
+    network.run(2, "user delete bob --command-timeout=60s").expect("all confirm it");
+    assert!(!network.has_barred(0, "m1") && !network.has_barred(1, "m0"));
+}
+
 #[test]
 fn a_member_that_has_missed_a_revocation_serves_no_keyspace_until_it_has_caught_up() {
+    miss_a_revocation(|_| {});
+}
+
+mod long {
+    /// Member 3 has confirmed the bar, but its next checkpoint may be seconds away.
+    #[test]
+    fn a_bar_outlasts_a_crash() {
+        super::miss_a_revocation(|cluster| {
+            cluster.kill(3);
+            cluster.launch(3);
+        });
+    }
+}
+
+/// Member 4 comes back to a majority of the keyspace, while the default keyspace has none.
+fn miss_a_revocation(before_its_return: impl FnOnce(&mut Cluster)) {
     let mut network = Network::start(5);
     network.place("m2 m3 m4", 4);
     for line in
@@ -88,6 +133,7 @@ fn a_member_that_has_missed_a_revocation_serves_no_keyspace_until_it_has_caught_
     network.retry(0, "put needed x --user root:r");
     network.run(0, "user delete ann --user root:r --command-timeout=60s").expect("a majority confirms it");
     (0..3).for_each(|at| network.cluster.kill(at));
+    before_its_return(&mut network.cluster);
     network.proxies.heal();
     // Without the bar, the keyspace would elect a leader well within this time.
     let healed = Instant::now();

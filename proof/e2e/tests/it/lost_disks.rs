@@ -63,3 +63,26 @@ fn a_member_that_alone_is_restored_from_a_snapshot_does_not_serve() {
     cluster.member_mut(2).ends_with(1, &["with another disk"]);
     assert_kept(&cluster, 0);
 }
+
+#[test]
+fn a_directory_from_before_a_restore_does_not_stop_the_restored_cluster() {
+    let mut cluster = Cluster::start(Setup::new(program(), 3));
+    let snapshot = cluster.home().join("saved");
+    let aside = |cluster: &Cluster, at: usize| cluster.home().join(format!("former-{at}"));
+    cluster.retry(&[0], &["put", "k", "acknowledged"], TIMEOUT);
+    cluster.retry(&[0], &["snapshot", "save", snapshot.to_str().expect("a path")], TIMEOUT);
+    for at in 0..3 {
+        cluster.kill(at);
+        std::fs::rename(cluster.data_dir(at), aside(&cluster, at)).expect("a directory");
+        assert!(cluster.restore(at, &snapshot, &[]).status.success());
+    }
+    cluster.start_all();
+
+    cluster.kill(2);
+    std::fs::remove_dir_all(cluster.data_dir(2)).expect("a directory");
+    std::fs::rename(aside(&cluster, 2), cluster.data_dir(2)).expect("a directory");
+    cluster.launch(2);
+    (0..3).for_each(|at| cluster.member_mut(at).says("different histories"));
+    cluster.await_write(&[0]);
+    assert_kept(&cluster, 1);
+}

@@ -1,6 +1,7 @@
 //! Assembles a member. The parts that all groups share are built first, then each group, and the listeners
 //! last. So nothing is received before it can be answered.
 
+use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,7 +9,7 @@ use std::time::Instant;
 use crossbeam_channel::{bounded, unbounded};
 use parking_lot::Mutex;
 use quorate_budget::Memory;
-use quorate_protocol::{NodeId, Recovered};
+use quorate_protocol::{EntryKind, NodeId, Recovered};
 use quorate_wal::{RealDisk, Wal};
 use tokio::runtime::Handle;
 
@@ -25,7 +26,8 @@ use super::services::Services;
 use super::tls;
 use quorate_admin::Registry;
 use quorate_config::Config;
-use quorate_kv::{DEFAULT_KEYSPACE, GroupKind, GroupSettings, State};
+use quorate_keyspace::request::decode_request;
+use quorate_kv::{Command, DEFAULT_KEYSPACE, Directory, DirectoryChange, GroupKind, GroupSettings, State};
 use quorate_node::Cluster;
 use quorate_node::cluster::{Hosted, NewReplica};
 use quorate_node::descriptors::{Descriptors, raise_file_limit};
@@ -83,6 +85,7 @@ fn assemble(
     let first = found.next().expect("the first group is always there");
     let (replica, store, recovered) = first.into_replica(&node, None);
     let cluster = Cluster::new(&replica);
+    cluster.presume_outdated(outdated_after(store.meta().applied_index, &recovered));
     let volumes = RunningVolumes::new(&cluster, files_runtime, folder);
     services.build(&cluster);
     let hosted = host_first_group(&cluster, store).inspect_err(|_| cluster.stop())?;
@@ -102,8 +105,7 @@ fn assemble(
     let mut manager = ReplicaManager::new(&cluster, found, unread, promises, &groups, start_group);
     manager.follow_or_fail();
     let peer_addresses = listen_to_peers(&mut threads, &node, peers);
-    let builder = std::thread::Builder::new().name(format!("replicas {}", node.config.name));
-    let manager = builder.spawn(move || manager.run(&inputs.manager));
+    let manager = start_manager(&node, manager, inputs.manager);
     Ok(Node {
         node,
         cluster,
@@ -112,10 +114,23 @@ fn assemble(
         runtime: Some(runtime),
         clients: Some(ports),
         threads: threads.list,
-        manager: Some(manager.expect("the system has room for a thread")),
+        manager: Some(manager),
         stop_reasons: inputs.stop_reasons,
         peer_addresses,
     })
+}
+
+/// Returns the members that the first group's log records as outdated after the entry `applied`.
+fn outdated_after(applied: u64, log: &Recovered) -> BTreeSet<u64> {
+    let mut directory = Directory::default();
+    for entry in log.entries.iter().filter(|it| it.kind == EntryKind::Command && it.id.index.0 > applied) {
+        if let Ok(Command::Keyspace(change)) = decode_request(entry.data.clone()).map(|it| it.command)
+            && matches!(change, DirectoryChange::Outdated { .. } | DirectoryChange::UpToDate { .. })
+        {
+            let _ = directory.change(&change, &[]);
+        }
+    }
+    directory.outdated().keys().copied().collect()
 }
 
 /// Returns true if this member should campaign in the first group as soon as it has restarted. Only the first
@@ -259,6 +274,15 @@ fn open_data(
     force_new::force(config, services, opened)?;
     forget_removal()?;
     data_dir::open(config, protocol, Bootstrap::Restart(identity))
+}
+
+fn start_manager(
+    node: &NodeContext,
+    manager: ReplicaManager,
+    inputs: Receiver<ManagerInput>,
+) -> std::thread::JoinHandle<()> {
+    let builder = std::thread::Builder::new().name(format!("replicas {}", node.config.name));
+    builder.spawn(move || manager.run(&inputs)).expect("the system has room for a thread")
 }
 
 /// Starts the thread that writes the log, and the thread that prepares the log's segments.

@@ -129,6 +129,7 @@ impl ReplicaManager {
                     ManagerInput::Read { is_confirmed } => self.replicas.end_read(is_confirmed),
                     ManagerInput::CaughtUp => {
                         self.replicas.set_caught_up();
+                        self.cluster.presume_outdated(Default::default());
                         has_caught_up = true;
                     }
                     ManagerInput::Stop => return,
