@@ -92,7 +92,7 @@ pub fn isolated() -> Option<Command> {
         // shell, which reaps orphans.
         let mut command = Command::new("timeout");
         command.args(["--verbose", "--foreground", "--signal=KILL", PAGE_TIMEOUT, "unshare"]);
-        command.args(["--net", "--pid", "--fork", "--kill-child"]).args(flags);
+        command.args(["--net", "--pid", "--mount-proc", "--fork", "--kill-child"]).args(flags);
         command
     };
     for flags in [&[][..], &["--map-root-user"]] {

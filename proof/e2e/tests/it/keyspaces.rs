@@ -126,8 +126,10 @@ fn a_port_of_its_own() {
     let (port, endpoint) = (free_ports(1), cluster.endpoint(0));
     let own = format!("http://127.0.0.1:{port}");
     ok(&["keyspace", "create", "t", "--port", &port.to_string(), "--endpoints", &endpoint]);
-    let put = ["put", "k", "v", "--keyspace", "ignored", "--endpoints", &own];
+    let put = ["put", "k", "v", "--endpoints", &own];
     wait_until!(run(&put).status.success(), Duration::from_secs(40), "it is not served");
+    let other = refused(&["put", "k", "lost", "--keyspace", "other", "--endpoints", &own], 1);
+    assert!(other.contains("serves another keyspace"), "{other}");
     assert_eq!(ok(&["get", "k", "--keyspace", "t", "--endpoints", &endpoint]), "k\nv\n");
     assert!(ok(&["member", "list", "-w", "simple", "--endpoints", &own]).contains(&own));
 

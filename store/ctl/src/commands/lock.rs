@@ -91,14 +91,14 @@ async fn execute(words: &[OsString], variables: [(&str, &str); 2], session: &mut
     let (mut guard, mut terms) = guard::spawn(words, variables, session.term())?;
     let status = loop {
         tokio::select! {
-                    Some(term) = session.next_term() => terms.send(term),
-                    _ = terminations.recv() => {
-         let _ = kill_process(Pid::from_child(&guard), Signal::TERM);
-        }
-                    _ = exits.recv() => if let Some(status) = guard.try_wait()? {
-                        break status;
-                    },
+            Some(term) = session.next_term() => terms.send(term),
+            _ = terminations.recv() => kill_process(Pid::from_child(&guard), Signal::TERM).unwrap_or(()),
+            _ = exits.recv() => {
+                if let Some(status) = guard.try_wait()? {
+                    break status;
                 }
+            }
+        }
     };
     if status.code().is_none() {
         kill_descendants(&inherited)?;

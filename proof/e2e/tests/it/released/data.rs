@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
+use std::process::Command;
 
 use quorate_harness::Cluster;
 use quorate_protocol::Levels;
@@ -12,6 +12,8 @@ use super::content::assert_whole;
 use super::member::{Entries, Member};
 use super::with_all_services;
 use crate::common::{Process, free_ports, ok, quorate, setup};
+use crate::topics::AFTER_LOSS;
+use crate::topics::client::batch;
 
 /// The ports with which the data were written. The caches' ports are part of the data, so the test cannot
 /// choose free ones. `free_ports` never returns these.
@@ -19,8 +21,8 @@ const CLIENT_PORT: u16 = 21_500;
 const CACHE_PORT: u16 = 21_560;
 const WIDE_PORT: u16 = 21_665;
 
-/// An hour before the trash of release 0.5 may purge the keyspace `gone`: 2027-02-08, 18:38 UTC.
-const GONE_IS_KEPT_UNTIL: Duration = Duration::from_secs(1_802_111_880);
+/// A time at which the trash of release 0.5 still has the keyspace `gone`, in libfaketime's syntax.
+const GONE_IS_KEPT: &str = "@2027-01-20 00:00:00";
 
 /// Returns a member of `quorate dev`, whose members share one port for Kafka, and one for AMQP.
 fn member(at: u16) -> Member {
@@ -34,9 +36,9 @@ fn member(at: u16) -> Member {
     }
 }
 
-fn start_dev(release: &Release, directory: &Path) -> Process {
+fn start_dev(mut program: Command, release: &Release, directory: &Path) -> Process {
     let words = ["dev", "--nodes", &release.members.to_string(), "--client-port", &CLIENT_PORT.to_string()];
-    let mut dev = Process::start(quorate().args(words).arg("--data-dir").arg(directory));
+    let mut dev = Process::start(program.args(words).arg("--data-dir").arg(directory));
     dev.prints("Ctrl-C ends it");
     dev
 }
@@ -47,41 +49,34 @@ fn assert_queue_takes_a_message(member: &Member) {
     assert_eq!(amqp.count("jobs").expect("a count"), 201);
 }
 
-/// The erasure code and the trash are part of the data directory, but not of `content.json`.
-fn assert_code_and_trash_are_kept(member: &Member) {
-    let erasure = member.command(&["files", "erasure"]);
-    assert!(erasure.contains("Erasure coding is 3+2"), "{erasure}");
-    let is_kept = member.command(&["trash", "list"]).contains("keyspace/gone");
-    if UNIX_EPOCH.elapsed().expect("a time") < GONE_IS_KEPT_UNTIL {
-        assert!(is_kept);
-        member.command(&["trash", "restore", "keyspace/gone", "--command-timeout=50s"]);
-        member.command(&["put", "new", "1", "--keyspace=gone"]);
-    }
+/// All releases have the same fixed ports, so their tests take turns, also those of concurrent runs.
+fn take_turn() -> Option<File> {
+    let turn = File::open(folder("-0.4")?.join("raft.tar.zst")).expect("raft.tar.zst");
+    turn.lock().expect("a lock");
+    Some(turn)
 }
 
 fn data_open_whole(release: Option<Release>) {
-    let (Some(release), Some(oldest)) = (release, folder("-0.4")) else { return };
-    // All releases have the same fixed ports, so these tests take turns, also those of concurrent runs.
-    let turn = File::open(oldest.join("raft.tar.zst")).expect("raft.tar.zst");
-    turn.lock().expect("a lock");
+    let (Some(release), Some(_turn)) = (release, take_turn()) else { return };
     let directory = tempfile::tempdir().expect("a directory");
     unpack(&release.folder, "raft", directory.path());
     let members = Vec::from_iter((0..release.members).map(member));
 
-    let mut dev = start_dev(&release, directory.path());
+    let mut dev = start_dev(quorate(), &release, directory.path());
     assert_whole(&release, &members[0], WIDE_PORT);
     members.iter().for_each(|member| member.await_level(Levels::OWN.max));
     dev.stop(rustix::process::Signal::INT);
 
     // This start reads what the current build has saved at the new level.
-    dev = start_dev(&release, directory.path());
+    dev = start_dev(quorate(), &release, directory.path());
     assert_whole(&release, &members[1], WIDE_PORT);
     let mut entries = Entries::new(&members[0]);
     members.iter().for_each(|member| entries.add(member));
     members.iter().for_each(|member| entries.assert_served_by(member));
     if release.has_level_7() {
         assert_queue_takes_a_message(&members[0]);
-        assert_code_and_trash_are_kept(&members[0]);
+        let erasure = members[0].command(&["files", "erasure"]);
+        assert!(erasure.contains("Erasure coding is 3+2"), "{erasure}");
     }
     // The next test needs the ports, so all members must have ended.
     dev.stop(rustix::process::Signal::INT);
@@ -108,6 +103,7 @@ fn backup_is_restored_whole(release: Option<Release>) {
 
     let member = Member::of(&cluster, 0);
     assert_whole(&release, &member, wide_port);
+    assert!(member.kafka().produce("plain", 0, batch(&["new"], 0, None)).expect("appended") > AFTER_LOSS);
     let mut entries = Entries::new(&member);
     (0..2).for_each(|_| entries.add(&member));
     entries.assert_served_by(&member);
@@ -124,6 +120,25 @@ fn the_data_of_release_0_4_open_whole() {
 #[test]
 fn the_data_of_release_0_5_open_whole() {
     data_open_whole(Release::v0_5());
+}
+
+#[test]
+fn a_keyspace_in_the_trash_of_release_0_5_is_restored() {
+    let (Some(release), Some(_turn)) = (Release::v0_5(), take_turn()) else { return };
+    let Some(library) = quorate_harness::libfaketime() else {
+        return quorate_harness::skip("libfaketime is not installed");
+    };
+    let directory = tempfile::tempdir().expect("a directory");
+    unpack(&release.folder, "raft", directory.path());
+    let mut program = quorate();
+    program.envs([("LD_PRELOAD", &*library), ("FAKETIME", GONE_IS_KEPT), ("DONT_FAKE_MONOTONIC", "1")]);
+    let mut dev = start_dev(program, &release, directory.path());
+    let member = member(0);
+    member.await_level(Levels::OWN.max);
+    assert!(member.command(&["trash", "list"]).contains("keyspace/gone"));
+    member.command(&["trash", "restore", "keyspace/gone", "--command-timeout=50s"]);
+    member.command(&["put", "new", "1", "--keyspace=gone"]);
+    dev.stop(rustix::process::Signal::INT);
 }
 
 #[test]
