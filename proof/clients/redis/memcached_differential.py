@@ -69,7 +69,8 @@ def draw(source: random.Random, key: str, cas: str, is_recent: bool) -> str:
 
     # `ms` with `I` compares CAS numbers, so a chosen one is greater than all that either server generates.
     new_cas = f"E{source.randrange(1 << 62, 1 << 63)}"
-    arithmetic = flags(f"c t v J8 C{cas} D{pick(DELTAS)} M{pick('I+D-')} T{pick(TIMES)} N{pick(TIMES)}", new_cas)
+    delta = pick(DELTAS).removeprefix("+" if is_recent else "")
+    arithmetic = flags(f"c t v J8 C{cas} D{delta} M{pick('I+D-')} T{pick(TIMES)} N{pick(TIMES)}", new_cas)
     if not is_recent and "N" in arithmetic:
         # Older releases ignore this flag when they create the item.
         arithmetic = arithmetic.replace("q", "")
@@ -93,7 +94,7 @@ def draw(source: random.Random, key: str, cas: str, is_recent: bool) -> str:
         *(f"{line}\r\n{value}" for line in storage),
         f"{pick(['get', 'gets'])} {keys}",
         f"{pick(['gat', 'gats'])} {pick(TIMES)} {keys}",
-        f"{pick(['incr', 'decr'])} {key} {pick(DELTAS)}{noreply}",
+        f"{pick(['incr', 'decr'])} {key} {delta}{noreply}",
         pick([f"touch {key} {pick(TIMES + PAST)}", f"delete {key}{pick(['', ' 0'])}"]) + noreply,
         f"mg {key} " + flags(f"c f s t v R20000 {times}", f"C{cas} {new_cas}"),
         f"md {key} " + flags(f"I C{cas} T{pick(TIMES)}", new_cas),

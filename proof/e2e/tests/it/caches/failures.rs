@@ -139,22 +139,21 @@ fn a_leader_that_is_stopped_during_a_read_does_not_answer_it() {
     retry(&cluster, 0, "SET a old");
     let paused = leader(&cluster);
     let mut redis = Redis::at(&cluster, paused);
-    let read = |turns: u64| format!("EVAL_RO for\ti=1,{turns}\tdo\tend\treturn(redis.call('get','a')) 0");
-    // The script grows until it is still running when its member is stopped.
-    let is_stopped_within = |turns: &u64| {
-        redis.send(&read(*turns)).expect("sent");
-        std::thread::sleep(Duration::from_millis(200));
-        cluster.hang(paused, true);
-        redis.socket.set_read_timeout(Some(Duration::from_millis(50))).expect("a timeout");
-        let is_running = redis.socket.peek(&mut [0]).is_err();
-        redis.socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        if !is_running {
-            cluster.hang(paused, false);
-            assert_eq!(redis.receive().expect("a reply"), "old");
-        }
-        is_running
+    let read =
+        |turns: u64| format!("EVAL_RO for\ti=1,ARGV[1]+0\tdo\tend\treturn(redis.call('get','a')) 0 {turns}");
+    // The first call stores the script, and so waits for a commit in any case.
+    assert_eq!(redis.call(&read(1)), "old");
+    // The script grows until it is far from its end when its member is stopped.
+    let mut takes_long = |turns: u64| {
+        let begun = std::time::Instant::now();
+        assert_eq!(redis.call(&read(turns)), "old");
+        begun.elapsed() > Duration::from_millis(300)
     };
-    (18..34).map(|exponent| 1 << exponent).find(is_stopped_within).expect("a script that takes long enough");
+    let mut sizes = (20..34).map(|exponent| 1 << exponent);
+    let turns = sizes.find(|turns| takes_long(*turns) && takes_long(*turns)).expect("a long script");
+    redis.send(&read(3 * turns)).expect("sent");
+    std::thread::sleep(Duration::from_millis(150));
+    cluster.hang(paused, true);
     retry(&cluster, (paused + 1) % 3, "SET a new");
     cluster.hang(paused, false);
     assert_ne!(redis.receive().unwrap_or_default(), "old");
