@@ -11,6 +11,7 @@ mod content;
 mod data;
 mod growth;
 mod member;
+mod rights;
 mod rolling;
 
 use std::path::{Path, PathBuf};

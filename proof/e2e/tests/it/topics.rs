@@ -34,7 +34,7 @@ use self::client::Client;
 use crate::common;
 
 /// After a loss, partitions continue above this offset.
-const AFTER_LOSS: i64 = 1 << 51;
+pub const AFTER_LOSS: i64 = 1 << 51;
 
 /// Returns the setup of a cluster whose members all have a Kafka port.
 fn setup(members: usize) -> Setup {

@@ -129,7 +129,10 @@ impl Follow {
             progress.print(&report, obstacle.as_deref());
             if is_waiting && obstacle.is_none() {
                 for name in report.topics.keys() {
-                    context.client.read(&pb::TopicUnfollowRequest { name: name.clone() }).await?;
+                    context
+                        .client
+                        .read(&pb::TopicUnfollowRequest { name: name.clone(), is_complete: true })
+                        .await?;
                 }
                 // One more round finds any record that has reached the source meanwhile.
                 follower.restrict(report.topics.keys().cloned().collect());

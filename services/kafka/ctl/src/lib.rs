@@ -168,7 +168,10 @@ impl Topics {
             Action::Groups(groups) => groups.run(context).await,
             Action::Follow(follow) => follow.run(context).await,
             Action::Unfollow { name } => {
-                context.client.read(&pb::TopicUnfollowRequest { name: name.clone() }).await?;
+                context
+                    .client
+                    .read(&pb::TopicUnfollowRequest { name: name.clone(), is_complete: false })
+                    .await?;
                 done(&name, "now takes producers")
             }
             Action::Rewind(rewind) => rewind.run(context).await,

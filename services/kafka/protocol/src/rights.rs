@@ -1,7 +1,7 @@
 //! Checks Kafka's clients against the users of the cluster.
 //!
-//! A user's right is an ACL of one of its roles. An
-//! application's right is its [privilege](quorate_kv::application) on the topic, group or transactional id.
+//! A user's right is an ACL of one of its roles. An application's right is its
+//! [privilege](quorate_kv::application) on the topic, group or transactional id.
 //!
 //! Rights are looked up for each request, so a change holds on open connections as soon as this member has
 //! applied it.

@@ -78,8 +78,7 @@ mod long {
         shop.assert_has(&KINDS[clients.len()..], &["new"]);
         assert_fails(shop.create_topic("foreign", 1), &Kind::Topic.denial());
         assert_eq!(as_root(&cluster, "trash retention"), "24h\n");
-        let status = cluster.run(&[0], &["status", "--user=root:secret"]);
-        assert!(format!("{status:?}").contains("clerk"), "the role reaches keys and topics: {status:?}");
+        assert!(as_root(&cluster, "role get clerk").ends_with("Kafka Write:\n\ttopic/*\n"));
     }
 
     fn as_root(cluster: &Cluster, line: &str) -> String {
@@ -105,6 +104,7 @@ mod long {
             "user add ann:password",
             "role add clerk",
             "role grant-permission clerk readwrite a z",
+            "role grant-permission clerk readwrite kafka/topic/ --prefix",
             "user grant-role ann clerk",
             "auth enable --all-keyspaces",
         ] {

@@ -116,6 +116,7 @@ mod long {
         ok(target, 0, "topic delete t");
         std::thread::scope(|scope| (0..3).for_each(|_| _ = scope.spawn(|| ok(target, 0, once))));
         ok(target, 0, "topic unfollow t");
-        assert_eq!(client(target, &[0]).produce("t", 0, batch(&["own"], 0, None)), Ok(9));
+        let offset = client(target, &[0]).produce("t", 0, batch(&["own"], 0, None));
+        assert!(offset.expect("appended") > crate::topics::AFTER_LOSS);
     }
 }

@@ -1,4 +1,4 @@
-//! Tests that no offset or producer is used again after a recovery, a reset of lost shards, or a restore.
+//! Tests that no offset or producer is used again after records have been lost.
 
 use std::fs;
 use std::process::Command;
@@ -7,10 +7,10 @@ use quorate_harness::{TIMEOUT, wait_until};
 use quorate_kafka::Code;
 use quorate_streams::shard_of_group;
 
-use super::client::{Client, batch};
+use super::client::{Client, batch, fetching, open};
 use super::commands::{fill, ok, shown, silent, with_replicas};
 use super::transactions::Writer;
-use super::{client, start};
+use super::{AFTER_LOSS, client, start};
 
 fn produce(kafka: &mut Client, partition: i32, value: &str) -> i64 {
     kafka.produce("t", partition, batch(&[value], 0, None)).expect("appended")
@@ -45,6 +45,39 @@ fn a_consumer_that_was_ahead_of_a_backup_skips_nothing_after_each_restore() {
         }
         assert_eq!(ok(cluster, 0, "topic read t"), "saved\nnew\nnew\n");
     }
+}
+
+/// KafkaJS advances only by the records that it gets.
+#[test]
+fn the_smallest_fetch_before_a_gap_returns_a_record_whose_offset_is_exact_in_javascript() {
+    let cluster = &start(1);
+    let kafka = &mut client(cluster, &[0]);
+    kafka.create_topic("t", 1, &[]);
+    produce(kafka, 0, "saved");
+    let folder = cluster.home().join("backups");
+    ok(cluster, 0, &format!("backup {}", folder.display()));
+    ok(cluster, 0, "topic delete t");
+    ok(cluster, 0, &format!("restore {} --only topic/t", folder.display()));
+    let offset = produce(kafka, 0, "new");
+    assert!((AFTER_LOSS..1 << 53).contains(&offset), "{offset}");
+    let mut request = fetching("t", 0, 1);
+    request.max_bytes = 1;
+    let records = open(&kafka.call(12, &request).topics[0].partitions[0].records.0.concat());
+    assert_eq!(Vec::from_iter(records.iter().map(|it| it.offset)), [offset]);
+    assert_eq!(shown(cluster, 0, "topic list")["topics"][0]["records"], 2);
+}
+
+#[test]
+fn a_consumer_that_was_ahead_of_a_copy_skips_nothing_once_the_source_is_given_up() {
+    let [source, target] = &[start(1), start(1)];
+    let [there, here] = &mut [source, target].map(|cluster| client(cluster, &[0]));
+    there.create_topic("t", 1, &[]);
+    produce(there, 0, "copied");
+    ok(target, 0, &format!("topic follow --from {} --once", source.kafka_server(0)));
+    let seen = produce(there, 0, "lost");
+    ok(target, 0, "topic unfollow t");
+    let offset = produce(here, 0, "new");
+    assert_eq!(fetch(here, 0, seen + 1), Ok(vec![offset]));
 }
 
 #[test]

@@ -184,12 +184,18 @@ impl Call<'_> {
     ) -> Result<pb::TopicUnfollowResponse, Status> {
         self.check_can_follow()?;
         let Topic { id, shards, .. } = *self.topic(Right::Manage, &request.name).await?;
-        if self.streams.catalog().await.map_err(status_of)?.source(id).is_none() {
+        let catalog = self.streams.catalog().await.map_err(status_of)?;
+        if catalog.source(id).is_none() {
             return Err(invalid(format!("topic {} does not follow another cluster", request.name)));
         }
+        // Consumers may have read further in the source, so the copy continues like a restored topic.
+        let may_lack_records = catalog.is_followed(id) && !request.is_complete;
         let end = |streams: Streams| async move {
-            let shards = (0..shards).map(|shard| streams.execute(shard, Command::EndCopies(id)));
-            try_join_all(shards).await.map_err(status_of)?;
+            let skip = may_lack_records.then_some(Command::FinishImports(id));
+            for command in [Command::EndCopies(id)].into_iter().chain(skip) {
+                let results = (0..shards).map(|shard| streams.execute(shard, command.clone()));
+                try_join_all(results).await.map_err(status_of)?;
+            }
             only(streams.change_catalog(vec![CatalogChange::Unfollow(id)]).await)
         };
         self.run(end).await??;

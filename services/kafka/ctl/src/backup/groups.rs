@@ -6,6 +6,7 @@
 //! names, or settings.
 
 use prost::Message;
+use quorate_api::proto::etcdserverpb::StatusRequest;
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::saved_group::Kind as Saved;
 use quorate_api::proto::quorate::topic_restore_request::Step;
@@ -14,6 +15,9 @@ use quorate_backup::{Group, Kind, Location, NO_MAJORITY, Result, Run, Task, Unav
 use quorate_client::ClientError;
 
 use super::TopicBackup;
+
+/// Below this level a cluster can go back to release 0.5, which restores no run with such a file.
+const LEVEL: u32 = 8;
 
 /// It must follow the given kind in the table: it saves the offsets that were read before any records.
 pub struct GroupBackup(pub TopicBackup);
@@ -70,16 +74,12 @@ impl Kind for GroupBackup {
 
     fn list(&self, session: &Session) -> Result<Vec<pb::BackupEntry>> {
         let catalog = self.0.catalog();
-        if catalog.topics.is_empty() && catalog.broker_settings.is_empty() {
+        if catalog.topics.is_empty() && catalog.broker_settings.is_empty()
+            || session.call(&StatusRequest {})?.level < LEVEL
+        {
             return Ok(Vec::new());
         }
-        let applications = match session.call(&pb::ApplicationListRequest {}) {
-            // A cluster below level 7 has no applications.
-            Err(error) if error.is_unimplemented() || error.says("once all members run release") => {
-                Vec::new()
-            }
-            listed => listed?.applications,
-        };
+        let applications = session.call(&pb::ApplicationListRequest {})?.applications;
         let entry = |it: pb::Application| {
             let kind = Some(Saved::ConsumerGroups(pb::SavedConsumerGroups {}));
             pb::BackupEntry {

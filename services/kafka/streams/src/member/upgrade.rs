@@ -18,9 +18,7 @@ impl Streams {
     /// Executes [`Command::Upgrade`] in a group with a local replica, if it needs that. The catalog never
     /// does.
     pub(super) async fn date_loss(&self, id: u32) -> Result<(), Error> {
-        if !self.dates_losses()
-            || !matches!(self.host.query_local(id, &Query::LastLoss), Ok(Answer::LastLoss(None)))
-        {
+        if !self.dates_losses() || self.host.query_local(id, &Query::LastLoss)? != Answer::LastLoss(None) {
             return Ok(());
         }
         // While the catalog is missing there are no topics, so nothing can be lost.

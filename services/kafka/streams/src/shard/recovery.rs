@@ -123,10 +123,14 @@ impl<S: Storage> ShardState<S> {
         if reached == (next_offset, rebuilds) {
             return;
         }
+        let is_upgraded = self.is_upgraded;
         let head = &mut self.partition_mut(id).head;
         head.rebuilds = rebuilds;
         head.save(id, writes);
-        if let Some(gap) = build_gap(head.end_offset..next_offset) {
+        if is_upgraded {
+            // An empty batch could be all that a fetch returns, and KafkaJS would repeat that fetch for ever.
+            head.end_offset = next_offset;
+        } else if let Some(gap) = build_gap(head.end_offset..next_offset) {
             self.store_placed(id, &gap, time_ms, writes);
         }
     }
