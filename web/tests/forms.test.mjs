@@ -114,7 +114,7 @@ test("a page's modules are loaded on demand, and a failure to load them is expla
   await page.getByRole("group", { name: "Operations" }).getByRole("link", { name: "Trash" }).click();
   await see("This page could not be loaded.");
   await click("Reload");
-  await see("The trash is off");
+  await see("can be restored for 24 hours");
 });
 
 test("an application is created, and gets quotas and grants", async () => {
@@ -250,6 +250,7 @@ test("the first page has all services, the last backup and the warnings", async 
   const folder = mkdtempSync(join(tmpdir(), "quorate-console-"));
   context.after(() => rmSync(folder, { recursive: true }));
   quorate(api.origin, "--user", "root:p", "backup", folder);
+  await api.change("balance/switch", { off: true });
   await go("no-such-page");
   for (const [title, name] of Object.entries({ Applications: "shop", Topics: "orders", Caches: "jobs" })) {
     await card(title).getByRole("link", { name }).waitFor();
@@ -261,9 +262,11 @@ test("the first page has all services, the last backup and the warnings", async 
 });
 
 test("a deletion says whether it can be undone", async () => {
+  await api.change("trash/set", { retention_ms: 0 });
   await go("topics");
   await click("Delete orders");
   await see("The trash is off, so this cannot be undone.");
+  await api.change("trash/set", { retention_ms: 24 * 3_600_000 });
   await go("applications");
   await click("Delete shop");
   await agree(/restored from the trash for 24 hours/u);
@@ -312,6 +315,9 @@ test("events name the user, and can be filtered", async () => {
 });
 
 test("a user who may read neither metrics nor the trash is told nothing false", async () => {
+  for (const resource of ["topic/*", "admin/*"]) {
+    quorate(api.origin, "--user", "root:p", "role", "grant-acl", "all", "readwrite", resource);
+  }
   await go("cluster");
   await click("Log out");
   await login("ann");

@@ -149,7 +149,7 @@ fn foreign_pages_are_refused() {
 #[test]
 fn a_browser_reads_nothing_under_a_strangers_host_name() {
     let (office, port) = (Office::new(), free_ports(2));
-    let [endpoint, metrics] = [port, port + 1].map(|port| format!("http://127.0.0.1:{port}"));
+    let [endpoint, metrics] = [port, port + 10].map(|port| format!("http://127.0.0.1:{port}"));
     let flags = ["--cors=http://listed.example.org:81".into(), format!("--listen-metrics-urls={metrics}")];
     let _member = office.serve(port, &endpoint, &flags);
     for (at, path) in [(&endpoint, "/metrics"), (&endpoint, "/api/queues"), (&metrics, "/metrics")] {

@@ -28,7 +28,8 @@ const FOR_ALL: [(&str, &str); 4] = [
 ];
 
 /// The RPCs that are served even to a user who has no permissions, each with the reason.
-const FOR_USERS: [(&str, &str); 7] = [
+const FOR_USERS: [(&str, &str); 8] = [
+    ("LogOut", "it ends only the caller's own token"),
     ("LeaseGrant", "a lease alone touches no key"),
     ("MemberList", "clients find the members by it"),
     ("Status", "clients choose a member, and what to ask of it, by it"),
@@ -144,7 +145,7 @@ fn every_rpc_refuses_who_may_not_call_it() {
         let is_for_all = is_listed(&FOR_ALL, method);
         let (nobody, forged) =
             if is_for_all { (call(""), call("")) } else { (call(""), call("abcdefghijklmnop.1")) };
-        let denied = call(&user);
+        let denied = if method == "LogOut" { call(&single.token("u")) } else { call(&user) };
         if is_for_all {
             assert!(![EMPTY, INVALID, DENIED].contains(&&*nobody), "{service}/{method}: {nobody}");
             continue;
@@ -164,7 +165,8 @@ fn every_rpc_refuses_who_may_not_call_it() {
     // not to the content of the requests.
     let root = single.token("root");
     for (service, method) in all.iter().filter(|(_, method)| method != "AuthDisable") {
-        let answer = single.call(service, method, &root);
+        let token = if method == "LogOut" { &single.token("root") } else { &root };
+        let answer = single.call(service, method, token);
         assert!(![EMPTY, INVALID, DENIED].contains(&&*answer), "{service}/{method} by root: {answer}");
     }
     single.node.shutdown();
