@@ -6,8 +6,8 @@
 //! host name resolves to this member, and the attacker's page has the same origin. So a page counts as the
 //! member's own only under an address, `localhost`, or a name from the member's configuration.
 //!
-//! Such a page sends no `Origin` with a `GET`. Programs may use any name, so that request is refused only if it
-//! has a browser's headers.
+//! Such a page sends no `Origin` with a `GET`. Programs may use any name, so that request is refused only if
+//! it has a browser's headers.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -34,8 +34,8 @@ pub type HasLogin = for<'a> fn(&'a Arc<Cluster>, Option<u32>) -> Task<'a, bool>;
 #[derive(Clone, Copy, Debug)]
 pub struct Cleared;
 
-/// The extension of another call that has begun while authentication was on. It is cleared if that is still on at
-/// its admission, and the caller is `root`.
+/// The extension of another call that has begun while authentication was on. It is cleared if that is still
+/// on at its admission, and the caller is `root`.
 #[derive(Clone, Copy, Debug)]
 pub struct Unchecked(pub Reach);
 

@@ -10,9 +10,9 @@ use tonic::Status;
 use crate::guards::has_force;
 use crate::route::{Route, Withdrawal};
 
-/// Serves a call of the default keyspace with `dispatch`. If its route withdraws something, a success waits for
-/// [`Cluster::enforce`], and becomes `Aborted` if that fails. A forced call concerns no group: its caller has
-/// accepted that members are absent.
+/// Serves a call of the default keyspace with `dispatch`. If its route withdraws something, a success waits
+/// for [`Cluster::enforce`], and becomes `Aborted` if that fails. A forced call concerns no group: its caller
+/// has accepted that members are absent.
 pub fn enforced(
     cluster: &Arc<Cluster>,
     route: &Route,

@@ -1,7 +1,7 @@
 //! Spaces out the attempts to hand a group's leadership over.
 //!
-//! A group takes no writes during an attempt, and one that fails lasts an election timeout. So the group serves
-//! for ten times as long before the next one, and for twice as long again after each further failure.
+//! A group takes no writes during an attempt, and one that fails lasts an election timeout. So the group
+//! serves for ten times as long before the next one, and for twice as long again after each further failure.
 
 use alloc::collections::BTreeMap;
 

@@ -129,7 +129,8 @@ fn dispatcher(
     }
 }
 
-/// Marks a call as [`Cleared`] or [`Unchecked`], or returns false. A relaying member may have cleared it already.
+/// Marks a call as [`Cleared`] or [`Unchecked`], or returns false. A relaying member may have cleared it
+/// already.
 fn mark<B>(default: &KeyspaceReplica, reach: Reach, request: &mut http::Request<B>) -> bool {
     if request.extensions().get::<Cleared>().is_some()
         || credentials::is_operator(default, request.headers(), request.extensions())

@@ -13,8 +13,8 @@ pub fn is_unfit_to_lead(cluster: &Cluster, peer: NodeId) -> bool {
     cluster.node.peers.is_silent(peer) || cluster.is_peer_stopping(peer)
 }
 
-/// Returns true if a peer could lead a group at once. The group takes no writes during a handover, which lasts an
-/// election timeout if the peer is still reading its state, or catching up.
+/// Returns true if a peer could lead a group at once. The group takes no writes during a handover, which
+/// lasts an election timeout if the peer is still reading its state, or catching up.
 pub fn can_take_over(cluster: &Cluster, peer: NodeId, group: GroupId) -> bool {
     cluster.can_lead(peer, group)
         && cluster.first.other(group).is_some_and(|replica| replica.view.current_followers().contains(&peer))
