@@ -20,6 +20,8 @@ watcher=
 passed=0
 # The client's flags for authentication.
 as=()
+# Those for changes of members and users while authentication is off.
+operator=()
 # The client logs in within its dial timeout. The default, 2 s, is too short to hash a password on a busy machine.
 timeouts=(--dial-timeout 20s --command-timeout 20s)
 
@@ -357,7 +359,7 @@ set_up_users() {
     same 'user grant-role of a role' 'Role reader is granted to user some' "$(ctl user grant-role some reader)"
     refused 'user add again' 'etcdserver: user name already exists' user add some:word
     refused 'user grant-role of nothing' 'etcdserver: role name not found' user grant-role some none
-    same 'get by a user while it is turned off' '' "$(ctl --user some:word get "$p/none" 2>/dev/null)"
+    same 'get by a user while it is turned off' '' "$(as=(--user some:word) && ctl get "$p/none" 2>/dev/null)"
     same 'auth enable' 'Authentication Enabled' "$(ctl auth enable)"
 }
 
@@ -387,8 +389,9 @@ tear_down_users() {
     same 'role delete' 'Role reader deleted' "$(ctl role delete reader)"
     same 'user delete' 'User some deleted' "$(ctl user delete some)"
     same 'auth disable' 'Authentication Disabled' "$(ctl auth disable)"
-    as=()
+    as=("${operator[@]}")
     ctl user delete root >/dev/null
+    as=()
 }
 
 everything() {
@@ -399,7 +402,13 @@ everything() {
     leases
     compaction
     cluster
-    members
+}
+
+# Quorate wants its admin token for changes of members and users, if it has data with a login, such as buckets.
+find_operator() {
+    if [[ $(ctl member remove 1234 2>&1) == *'needs the admin token'* ]]; then
+        operator=(--user "root:$(<"${QUORATE_ADMIN_TOKEN_FILE:?the cluster needs its admin token}")")
+    fi
 }
 
 printf '%s: %s\n' "$etcdctl" "$("$etcdctl" version | head -n 1)"
@@ -407,11 +416,16 @@ for endpoint in ${ONLY:-"${endpoints[@]}"}; do
     p=acceptance/$$-$RANDOM
     before=$passed
     everything
+    find_operator
+    as=("${operator[@]}")
+    members
     set_up_users
+    as=()
     as_some
     as=(--user root:secret)
     p+=/root
     everything
+    members
     p=${p%/root}
     tear_down_users
     ctl del "$p/" --prefix >/dev/null
