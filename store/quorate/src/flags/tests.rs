@@ -22,7 +22,9 @@ fn serve(line: &str, pairs: &[(&str, &str)]) -> Result<Serve, FlagError> {
 #[test]
 fn nothing_said_is_etcds_default_member() {
     let serve = serve("", &[]).expect("defaults");
-    assert_eq!(serve.config, quorate_server::config::Config::default());
+    // The variable of the admin token is read from this process's own environment.
+    let admin_token_file = admin_token_file();
+    assert_eq!(serve.config, quorate_server::config::Config { admin_token_file, ..Default::default() });
     assert_eq!(serve.log, [LogTarget::Stderr]);
     assert_eq!(serve.warnings, [] as [String; 0]);
 }

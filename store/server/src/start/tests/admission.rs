@@ -39,13 +39,12 @@ fn every_rpc_is_admitted_first() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(config(0, &free_ports(4), directory.path())).expect("a node");
     let group = &node.first();
+    // Without the admin token, some calls would be refused even earlier.
+    let token = std::fs::read_to_string(node.node.config.data_dir.join("admin.token")).expect("a token");
     for (service, method) in &rpcs {
-        let mut routes = grpc::routes(group);
-        let response = node
-            .node
-            .runtime
-            .block_on(routes.call(call(service, method, ("hasleader", "true"))))
-            .expect("infallible");
+        let mut call = call(service, method, ("hasleader", "true"));
+        call.headers_mut().insert(quorate_api::metadata::ADMIN_TOKEN, token.trim().parse().expect("text"));
+        let response = node.node.runtime.block_on(grpc::routes(group).call(call)).expect("infallible");
         let (code, text) = status(&response);
         assert_eq!((code, text.as_str()), ("14", "etcdserver: no leader"), "{service}/{method}");
     }

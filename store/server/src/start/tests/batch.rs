@@ -305,6 +305,7 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     // number. So wait until the entries that raise the cluster's level are applied, and then block
     // checkpoints.
     wait_until("the level rises", || node.node.level.get() == node.cluster.levels().max);
+    wait_until("the cluster has an identity", || node.cluster.directory().lineage().cluster != 0);
     wait_until("the event of the new level is applied", || {
         let log = node.cluster.read_meta(|meta| meta.events.clone()).flatten().unwrap_or_default();
         log.iter().any(|(_, event)| event.action == "level raised")

@@ -51,6 +51,7 @@ fn every_administrative_change_leaves_an_event() {
         Vec::from_iter(silent.map(|(_, route)| route.method)),
         [
             "Authenticate",
+            "LogOut",
             "TopicWrite",
             "TopicCopy",
             "ConsumerGroupCopy",
