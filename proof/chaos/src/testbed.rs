@@ -242,23 +242,30 @@ impl Testbed {
 
     /// Starts the members that do not run. The one with the empty disk is replaced, if it has been refused.
     pub fn restart_all(&mut self, wiped: usize) -> Result<()> {
-        for at in (0..self.cluster.len()).filter(|at| *at != wiped) {
+        let others = Vec::from_iter((0..self.cluster.len()).filter(|at| *at != wiped));
+        for &at in &others {
             if !self.is_running(at) {
                 self.launch(at, &[]);
             }
         }
-        let others = Vec::from_iter((0..self.cluster.len()).filter(|at| *at != wiped));
-        others.into_iter().for_each(|at| self.cluster.await_ready(at));
+        retry(TIMEOUT, || others.iter().try_for_each(|at| self.check_ready(*at)))?;
         retry(RECOVERY_TIMEOUT, || {
             if !self.is_running(wiped) {
                 self.launch(wiped, &["--replace-lost-disk"]);
             }
-            match self.cluster.member(wiped).said().contains("ready to serve client requests") {
-                true => Ok(()),
-                false => Err(format!("m{wiped} does not return").into()),
-            }
+            self.check_ready(wiped)
         })?;
         self.read_ids()
+    }
+
+    fn check_ready(&self, at: usize) -> Result<()> {
+        let said = self.cluster.member(at).said();
+        match said.contains("ready to serve client requests") {
+            true => Ok(()),
+            false => {
+                Err(format!("m{at} does not return: {}", said.lines().last().unwrap_or_default()).into())
+            }
+        }
     }
 
     /// Waits until every member has replicas, and none moves.
