@@ -65,7 +65,10 @@ impl Desk {
         let result = answer(&testbed.run(self.first, line));
         let failure =
             result.as_ref().err().map(|error| format!(": {}", error.to_string().replace('\n', " ")));
-        self.log += &format!("  quorate {line}{:.200}\n", failure.unwrap_or_default());
+        let entry = format!("  quorate {line}{:.200}\n", failure.unwrap_or_default());
+        if !self.log.ends_with(&entry) {
+            self.log += &entry;
+        }
         result
     }
 

@@ -295,7 +295,11 @@ impl Job for Rotate {
         self.withdraw(desk);
         desk.insist(testbed, &format!("app delete {name}"), ABSENT)?;
         desk.record(Fact::Deleted { keyspace: name.clone() });
-        desk.insist(testbed, &format!("restore {} --only app/{name}", folder(testbed, "backups")), NEVER)?;
+        desk.insist(
+            testbed,
+            &format!("restore {} --run {run} --only app/{name}", folder(testbed, "backups")),
+            NEVER,
+        )?;
         desk.record(Fact::Restored { run: run.clone(), keyspace: name.clone() });
         if let Ok(revived) = log_in(desk, testbed, old) {
             desk.probe(&revived, name);
