@@ -3,21 +3,17 @@
 //! A peer's disk is in the file before any of that peer's messages is read. The file is replaced as a whole.
 //! A data directory without one is from an earlier release.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
-use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::{NodeId, layout};
 use quorate_wire::{Disk, Disks, Hello, HelloError};
 
-use crate::entropy;
 use crate::identity::Identity;
+use crate::{entropy, record_file};
 
 const FILE: &str = "disks";
-const NEW_FILE: &str = "disks.new";
 
 #[derive(Debug)]
 struct Record {
@@ -36,27 +32,13 @@ impl Record {
     }
 
     fn read(data_dir: &Path) -> io::Result<Option<Record>> {
-        let bytes = match fs::read(data_dir.join(FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read?,
-        };
-        let is_intact =
-            |(crc, body): &(&[u8; 4], &[u8])| u32::from_le_bytes(**crc) == quorate_crc::crc32c(body);
-        let body = bytes.split_first_chunk().filter(is_intact).map(|(_, body)| body.to_vec());
-        let why = "the file `disks` is damaged: start once with --replace-lost-disk, or delete the file if this is \
-                   the only member that is left";
-        let record = body.and_then(|body| Reader::whole(body.into()).ok());
-        record.map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))
+        let remedy =
+            "start once with --replace-lost-disk, or delete the file if this is the only member that is left";
+        record_file::read(data_dir, FILE, remedy)
     }
 
     fn write(&self, data_dir: &Path) -> io::Result<()> {
-        let body = Writer::whole(self);
-        let new = data_dir.join(NEW_FILE);
-        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(&[&quorate_crc::crc32c(&body).to_le_bytes(), &body[..]].concat())?;
-        file.sync_all()?;
-        fs::rename(new, data_dir.join(FILE))?;
-        File::open(data_dir)?.sync_all()
+        record_file::write(data_dir, FILE, self)
     }
 }
 
@@ -143,6 +125,8 @@ impl KnownDisks {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const OWN: Identity = Identity { cluster: 7, member: 1 };

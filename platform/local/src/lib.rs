@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`identity`] | the ids of members and clusters |
 //! | [`known_disks`] | the identity of this member's disk, and those of its peers' disks |
+//! | [`known_spans`] | how far its log and those of its peers have come |
 //! | [`founder`], [`removal`] | the marker files of its data directory |
 //! | [`level`] | the cluster's level |
 //! | [`descriptors`] | its budget of file descriptors |
@@ -13,7 +14,9 @@ pub mod descriptors;
 pub mod founder;
 pub mod identity;
 pub mod known_disks;
+pub mod known_spans;
 pub mod level;
+mod record_file;
 pub mod removal;
 
 use std::hash::{BuildHasher, Hasher};

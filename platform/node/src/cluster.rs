@@ -17,6 +17,7 @@ mod room;
 mod search;
 mod service;
 mod space;
+mod spans;
 mod stopping;
 mod survey;
 mod usage;
@@ -198,6 +199,7 @@ impl Cluster {
             ("handovers", Box::pin(detection::run_handovers(Arc::clone(self)))),
             ("history", Box::pin(history::run(Arc::clone(self)))),
             ("levels", Box::pin(levels::run(Arc::clone(self)))),
+            ("spans", Box::pin(spans::run(Arc::clone(self)))),
         ]
     }
 

@@ -31,7 +31,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_budget::Memory;
-pub use quorate_local::{descriptors, entropy, founder, identity, known_disks, level, removal};
+pub use quorate_local::{descriptors, entropy, founder, identity, known_disks, known_spans, level, removal};
 pub use quorate_pool::{combiner, mailbox, next_period, panics, process, threads, workers};
 
 use descriptors::Descriptors;

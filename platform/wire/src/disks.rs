@@ -12,7 +12,7 @@
 use quorate_protocol::{NodeId, layout};
 
 /// The most disks in a hello. Earlier releases refuse a hello of more than 1 KiB.
-const MAX_GREETED: usize = 48;
+const MAX_GREETED: usize = 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Disk {

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Levels, NodeId, layout};
 
-use crate::Disks;
+use crate::{Disks, Span, Spans};
 
 /// In the old format of level 3, a hello begins with this number instead of the sender's levels.
 const WITHOUT_LEVELS: u32 = 3;
@@ -49,13 +49,16 @@ pub struct Hello {
     /// The [disks](crate::disks) that the sender knows. It must be empty without `levels`, and is empty if
     /// the sender's release is older than 0.6.
     pub disks: Disks,
+    /// The [spans](crate::spans) of logs that the sender knows. It must be empty without `disks`.
+    pub spans: Spans,
 }
 
 layout!(struct Hello {
-    levels in optional_levels, protocol, cluster, from, to, incarnation, removed, disks in optional_disks
+    levels in optional_levels, protocol, cluster, from, to, incarnation, removed,
+    disks in appended, spans in appended
 });
 
-/// Omits `disks` while there are none, because tests compare this output with recordings of earlier levels.
+/// Omits empty lists, because tests compare this output with recordings of earlier levels.
 impl fmt::Debug for Hello {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Hello");
@@ -65,21 +68,25 @@ impl fmt::Debug for Hello {
         if !self.disks.is_empty() {
             out.field("disks", &self.disks);
         }
+        if !self.spans.is_empty() {
+            out.field("spans", &self.spans);
+        }
         out.finish()
     }
 }
 
-mod optional_disks {
+/// A field that earlier releases do not send.
+mod appended {
     use super::*;
 
-    pub fn encode(disks: &Disks, out: &mut Writer) {
-        if !disks.is_empty() {
-            disks.encode(out);
+    pub fn encode<T: Encode + Default + PartialEq>(field: &T, out: &mut Writer) {
+        if *field != T::default() {
+            field.encode(out);
         }
     }
 
-    pub fn decode(input: &mut Reader) -> Result<Disks, Malformed> {
-        if input.remaining() == 0 { Ok(Disks::default()) } else { Decode::decode(input) }
+    pub fn decode<T: Decode + Default>(input: &mut Reader) -> Result<T, Malformed> {
+        if input.remaining() == 0 { Ok(T::default()) } else { T::decode(input) }
     }
 }
 
@@ -175,6 +182,23 @@ pub enum HelloError {
          histories: see \"A lost disk\" in the manual"
     )]
     ThirdDisk { from: u64, about: u64 },
+    /// The peer knows of frames that this member's log has lost.
+    #[error(
+        "member {by:x} knows of later writes of this member, so this data directory is an older copy and lacks \
+         their votes: start once with --replace-lost-disk"
+    )]
+    OwnRollback { by: u64 },
+    /// The peer has written frames again that it is known to have written before.
+    #[error(
+        "member {0:x} runs on an older copy of its disk, and is refused until it starts with --replace-lost-disk"
+    )]
+    PeerRollback(u64),
+    /// One of the two has worked with a third member before that was rolled back, and the other afterwards.
+    #[error(
+        "member {about:x} was rolled back to an older copy of its disk, so member {from:x} and this member have \
+         different histories: see \"A lost disk\" in the manual"
+    )]
+    ThirdRollback { from: u64, about: u64 },
     /// The cluster's level demands a disk's id, and the peer has sent none.
     #[error("member {0:x} does not name its disk: it must run release 0.6 or a later one")]
     NoDisk(u64),
@@ -188,9 +212,17 @@ pub enum HelloError {
 impl Hello {
     /// Returns the hello of a process that is not a member of any cluster.
     pub fn stranger(protocol: &str, incarnation: u64) -> Hello {
-        let (protocol, none) = (protocol.to_owned(), NodeId(0));
-        let disks = Disks::default();
-        Hello { levels: None, protocol, cluster: 0, from: none, to: none, incarnation, removed: false, disks }
+        Hello {
+            levels: None,
+            protocol: protocol.to_owned(),
+            cluster: 0,
+            from: NodeId(0),
+            to: NodeId(0),
+            incarnation,
+            removed: false,
+            disks: Disks::default(),
+            spans: Spans::default(),
+        }
     }
 
     pub fn is_stranger(&self) -> bool {
@@ -209,7 +241,7 @@ impl Hello {
         }
         match input.remaining() {
             _ if hello.levels.is_some() => Ok(hello),
-            0 if hello.disks.is_empty() => Ok(hello),
+            0 if hello.disks.is_empty() && hello.spans.is_empty() => Ok(hello),
             _ => Err(Malformed("hello: trailing bytes").into()),
         }
     }
@@ -267,6 +299,23 @@ impl Hello {
             None if self.disks.of(self.from).is_none() && level >= quorate_kv::levels::DISK_IDENTITIES => {
                 Err(HelloError::NoDisk(from))
             }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a valid peer knows of no rollback that contradicts this member's `own` span, or those that
+    /// it knows of others.
+    ///
+    /// # Errors
+    /// Fails if some member's log has lost frames that were durable.
+    pub fn check_spans(&self, own: &Span, known: &Spans) -> Result<(), HelloError> {
+        let from = self.from.0;
+        if self.spans.of(own.member).is_some_and(|heard| !own.continues(&heard)) {
+            return Err(HelloError::OwnRollback { by: from });
+        }
+        match known.disputed(&self.spans) {
+            Some(member) if member == self.from => Err(HelloError::PeerRollback(from)),
+            Some(member) => Err(HelloError::ThirdRollback { from, about: member.0 }),
             None => Ok(()),
         }
     }

@@ -15,9 +15,11 @@ pub mod frame;
 pub mod hello;
 pub mod packet;
 pub mod peer_request;
+pub mod spans;
 
 pub use disks::{Disk, Disks};
 pub use frame::{Frame, FrameDecoder, FrameError, Kind, encode_frame, encode_segments};
 pub use hello::{Hello, HelloError, Local};
 pub use packet::{Packet, SnapshotChunk, encode_message};
 pub use peer_request::{PeerRequest, PeerResponse, Roster, StateHash};
+pub use spans::{Span, Spans};

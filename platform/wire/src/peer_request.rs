@@ -13,6 +13,8 @@ use quorate_kv::Member;
 use quorate_protocol::codec::{Malformed, Reader};
 use quorate_protocol::{Levels, layout};
 
+use crate::Span;
+
 /// A request that is sent to a member's peer port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerRequest {
@@ -83,6 +85,10 @@ pub enum PeerRequest {
     Condition {
         /// The encoded condition, opaque to this crate.
         condition: Bytes,
+    },
+    /// Announces how far the sender's log is durable. Needs cluster level 8.
+    Written {
+        span: Span,
     },
     /// Asks how far the member's state has come, before it is sent a snapshot. Needs cluster level 7.
     Position,
@@ -234,6 +240,7 @@ layout!(enum PeerRequest "question: unknown kind" {
     80 => SkipRevisions { to },
     16 => Condition { condition },
     17 => Position,
+    88 => Written { span },
 });
 
 fn take_inner(input: &mut Reader) -> Result<Box<PeerRequest>, Malformed> {

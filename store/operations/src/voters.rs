@@ -84,6 +84,13 @@ pub fn warnings(cluster: &Cluster) -> Vec<String> {
     let members = cluster.members();
     let advice = advice(&members, &cluster.directory(), cluster.first.view.write_quorum());
     let mut warnings = Vec::from_iter(advice.filter(|_| cluster.node.level.get() >= levels::OBSERVERS));
+    for member in members.iter().filter(|member| !member.is_learner && !member.is_started()) {
+        warnings.push(format!(
+            "The member at {} has never started. Start or remove it: if it is a founder, it could begin a second \
+             cluster with a member that loses its disk.",
+            member.peer_urls.join(",")
+        ));
+    }
     let descriptors = cluster.node.descriptors.of_members();
     if descriptors.used > descriptors.limit {
         let name = &cluster.node.config.name;

@@ -20,7 +20,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Debug, thiserror::Error)]
 pub enum NotRecovered {
-    #[error("recovery needs all members at release 0.4 or a later one: see `quorate upgrade status`")]
+    #[error("recovery needs all members at release 0.4 or a later one: see `quorate upgrade`")]
     Level,
     #[error(
         "this member reaches no majority of the default keyspace, and cannot tell whether the others serve \

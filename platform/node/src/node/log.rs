@@ -209,6 +209,7 @@ impl LogWriter {
         let began = Instant::now();
         self.node.disk_watch.of_log(|| self.wal.sync())?;
         let took = began.elapsed();
+        self.node.peers.local.spans.advance(self.wal.position().sequence);
         self.node.metrics.wal_fsync.observe(took.as_secs_f64());
         self.node.metrics.wal_syncs.fetch_add(1, Ordering::Relaxed);
         self.node.metrics.wal_sync_us.fetch_add(took.as_micros() as u64, Ordering::Relaxed);

@@ -224,6 +224,21 @@ async fn a_replica_that_the_alarm_corrupt_names_neither_leads_nor_serves() {
     cluster.await_write(&[named]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_replica_serves_while_it_is_unknown_which_one_differs() {
+    let cluster = Cluster::start(setup(3));
+    cluster.await_write(&[0]);
+    let alarm = pb::AlarmType::Corrupt as i32;
+    let raise = pb::AlarmRequest { action: AlarmAction::Activate as i32, member_id: 0, alarm };
+    for at in 0..3 {
+        wait_until!(cluster.raw(at).call(raise).await.is_ok(), TIMEOUT, "it is not raised");
+        let refused = cluster.client(at).await.get("needed", None).await.expect_err("it is refused");
+        assert!(refused.to_string().contains("corrupt cluster"), "{refused}");
+    }
+    cluster.retry(&[0], &["alarm", "disarm"], TIMEOUT);
+    (0..3).for_each(|at| cluster.await_write(&[at]));
+}
+
 mod long {
     use super::*;
 

@@ -80,6 +80,17 @@ async fn a_crash_between_the_state_and_the_log_is_harmless(protocol: &str) {
 }
 
 #[test]
+fn the_flag_is_refused_while_a_majority_runs() {
+    let mut cluster = start(3);
+    cluster.stop(2);
+    cluster.retry(&[0], &["put", "k", "acknowledged"], TIMEOUT);
+    cluster.launch_with(2, &["--force-new-cluster"]);
+    cluster.member_mut(2).ends_with(1, &["a majority is left", "nothing has changed"]);
+    cluster.restart(2);
+    assert_eq!(cluster.retry(&[2], &["get", "k"], TIMEOUT), "k\nacknowledged\n");
+}
+
+#[test]
 fn keyspaces_that_the_member_has_go_on_with_it() {
     let mut cluster = start(3);
 

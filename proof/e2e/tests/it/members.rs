@@ -317,6 +317,32 @@ fn spoil_a_frame(cluster: &Cluster, at: usize) {
 mod long {
     use super::*;
 
+    /// A transfer stops all writes until it ends, which here would take longer than the put may.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_transfer_to_a_member_that_is_catching_up_stops_no_writes() {
+        let flags = [LAX, "--election-timeout=50000", "--snapshot-count=5", "--snapshot-rate-bytes=100000"];
+        let mut cluster = Cluster::found(flags.into_iter().fold(setup(3), |setup, it| setup.flag(it)), 1);
+        cluster.grow(1, 0, &[0, 1]);
+        cluster.grow(2, 0, &[0, 1, 2]);
+        cluster.kill(2);
+        for number in 0..100 {
+            cluster.raw(0).call(raw::put(number.to_string(), vec![number; 100_000])).await.expect("a put");
+        }
+        // The log is cut after a checkpoint.
+        for _ in 0..2 {
+            cluster.await_checkpoint(&[0]).await;
+        }
+        cluster.launch(2);
+        cluster.member_mut(2).says("receiving a snapshot");
+        let has_asked = || {
+            let moved = cluster.run(&[0], &["move-leader", "m2", "--command-timeout=3s"]);
+            assert!(!moved.status.success() && !format!("{moved:?}").contains("transferee"), "{moved:?}");
+            cluster.log(0).contains("move-leader")
+        };
+        wait_until!(has_asked(), TIMEOUT, "the request does not arrive");
+        cluster.ok(0, &["put", "k", "v", "--command-timeout=20s"]);
+    }
+
     #[tokio::test(flavor = "multi_thread")]
     async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
         let mut cluster = Cluster::found(setup(4).flag(LAX), 3);

@@ -41,17 +41,21 @@ pub enum Verdict {
 
 layout!(enum Verdict "verdict: unknown" { 1 => Sound, 2 => Disputed, 3 => Diverged });
 
-/// The file in a replica's folder that exists while its verdict is `Diverged`.
-const DIVERGED_FILE: &str = "diverged";
+/// The file in a replica's folder that exists while it has this verdict. After a crash, the first one counts.
+const VERDICT_FILES: [(Verdict, &str); 2] =
+    [(Verdict::Diverged, "diverged"), (Verdict::Disputed, "disputed")];
 
-fn record_divergence(folder: &Path, is_diverged: bool) -> io::Result<()> {
-    let path = folder.join(DIVERGED_FILE);
-    match (is_diverged, path.try_exists()?) {
-        (true, false) => File::create(path)?.sync_all()?,
-        (false, true) => fs::remove_file(path)?,
-        _ => return Ok(()),
+fn record_verdict(folder: &Path, verdict: Verdict) -> io::Result<()> {
+    for (meaning, name) in VERDICT_FILES {
+        let path = folder.join(name);
+        match (meaning == verdict, path.try_exists()?) {
+            (true, false) => File::create(path)?.sync_all()?,
+            (false, true) => fs::remove_file(path)?,
+            _ => continue,
+        }
+        File::open(folder)?.sync_all()?;
     }
-    File::open(folder)?.sync_all()
+    Ok(())
 }
 
 pub struct BucketReplica {
@@ -65,7 +69,8 @@ pub struct BucketReplica {
 
 impl BucketReplica {
     pub fn new(replica: &Arc<Replica>, state: State<Store>) -> Self {
-        let is_diverged = replica.files.directory.join(DIVERGED_FILE).exists();
+        let recorded =
+            VERDICT_FILES.into_iter().find(|(_, name)| replica.files.directory.join(name).exists());
         let bucket = BucketReplica {
             replica: Arc::clone(replica),
             machine: SharedMachine::new(BucketKind::default(), &state),
@@ -74,8 +79,8 @@ impl BucketReplica {
             verdict: Mutex::default(),
             blob_changes: ChangeCache::default(),
         };
-        if is_diverged {
-            bucket.accept(Verdict::Diverged);
+        if let Some((verdict, _)) = recorded {
+            bucket.accept(verdict);
         }
         bucket
     }
@@ -87,8 +92,8 @@ impl BucketReplica {
             return;
         }
         *known = verdict;
-        self.replica.set_diverged(verdict == Verdict::Diverged);
-        let recorded = record_divergence(&self.replica.files.directory, verdict == Verdict::Diverged);
+        self.replica.set_diverged(verdict != Verdict::Sound);
+        let recorded = record_verdict(&self.replica.files.directory, verdict);
         drop(known);
         let group = self.replica.name();
         if let Err(error) = recorded {
@@ -96,7 +101,12 @@ impl BucketReplica {
         }
         match verdict {
             Verdict::Sound => tracing::info!(group, "this replica agrees with the majority"),
-            Verdict::Disputed => tracing::error!(group, "the replicas differ, and no majority agrees"),
+            Verdict::Disputed => tracing::error!(
+                group,
+                "the replicas differ, and no majority agrees, so the one in {} does not serve: start the members \
+                 that are down",
+                self.replica.files.directory.display()
+            ),
             Verdict::Diverged => tracing::error!(
                 group,
                 "this replica differs from the majority, and does not serve: stop the member, move {} out of \

@@ -4,8 +4,10 @@
 //! diverged replica still votes, but does not lead, and answers no request: neither a client's, nor the
 //! question which blocks are garbage. Its member uses the other replicas instead.
 //!
-//! Verdicts are not replicated, so that a comparison wakes no group. A diverged replica has a file in its
-//! folder, which keeps it from serving after a restart.
+//! If no majority agrees, any of the compared replicas may be the wrong one, so all are treated like that.
+//!
+//! Verdicts are not replicated, so that a comparison wakes no group. Such a replica has a file in its folder,
+//! which keeps it from serving after a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -187,6 +187,8 @@ impl Service for S3Service {
             let key = Envelope::master_key_in(|name| bucket.local_document(name));
             refusals.needed_keys.extend(key.map(|key| (entry.id, key)));
             refusals.groups.extend(bucket.is_nearly_at_quota().then_some((entry.id, Cause::AtLimit)));
+            let is_disputed = *bucket.verdict.lock() == crate::bucket::Verdict::Disputed;
+            refusals.groups.extend(is_disputed.then_some((entry.id, Cause::Corrupt)));
             refusals.groups.extend(bucket.is_index_full().then_some((entry.id, Cause::IndexFull)));
             if !self.files.volumes().has_space_in(entry) {
                 refusals.groups.insert((entry.id, Cause::DiskFull));

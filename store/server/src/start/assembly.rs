@@ -33,6 +33,7 @@ use quorate_node::cluster::{Hosted, NewReplica};
 use quorate_node::descriptors::{Descriptors, raise_file_limit};
 use quorate_node::identity::Identity;
 use quorate_node::known_disks::KnownDisks;
+use quorate_node::known_spans::KnownSpans;
 use quorate_node::level::Level;
 use quorate_node::log::{LogWriter, prepare_segments};
 use quorate_node::log_input::LogInput;
@@ -77,8 +78,7 @@ fn assemble(
     let (Opened { identity, wal, groups, unread, promises, .. }, folder) =
         open_disks(&config, &services, protocol, found)?;
     let files_runtime = volumes::runtime(&config).map_err(io("cannot start the threads of the volumes"))?;
-    let level = Arc::new(Level::new(wal.level()));
-    let (node, inputs) = context(config, protocol, identity, level, peer_tls, runtime.handle())?;
+    let (node, inputs) = context(config, protocol, identity, &wal, peer_tls, runtime.handle())?;
 
     let mut threads = Threads { list: Vec::new(), member: node.config.name.clone() };
     let mut found = groups.into_iter();
@@ -171,14 +171,15 @@ fn context(
     config: Config,
     protocol: &'static str,
     identity: Identity,
-    level: Arc<Level>,
+    wal: &Wal<RealDisk>,
     peer_tls: PeerTls,
     runtime: &Handle,
 ) -> Result<(Arc<NodeContext>, Inputs), StartError> {
     let ((log, log_inputs), (manager, manager_inputs)) = (mailbox(), mailbox());
     let (reasons, stop_reasons) = unbounded();
     let stop_signal = Arc::new(StopSignal::new(reasons));
-    let local = local(&config, protocol, identity, &level, &stop_signal)?;
+    let local = local(&config, protocol, identity, wal, &stop_signal)?;
+    let level = Arc::clone(&local.level);
     let known_groups = Arc::default();
     let descriptors = Descriptors::of_process(&config);
     let memory = Memory::new(config.request_memory_bytes());
@@ -225,18 +226,21 @@ fn local(
     config: &Config,
     protocol: &'static str,
     identity: Identity,
-    level: &Arc<Level>,
+    wal: &Wal<RealDisk>,
     stop_signal: &Arc<StopSignal>,
 ) -> Result<Local, StartError> {
     let disks =
         KnownDisks::open(&config.data_dir, identity).map_err(io("cannot read the disk's identity"))?;
+    let spans = KnownSpans::open(&config.data_dir, NodeId(identity.member), wal.position().sequence)
+        .map_err(io(format!("cannot use the data directory {}", config.data_dir.display())))?;
     Ok(Local {
         protocol,
         cluster: identity.cluster,
         node: NodeId(identity.member),
         incarnation: incarnation(),
-        level: Arc::clone(level),
+        level: Arc::new(Level::new(wal.level())),
         disks: Arc::new(disks),
+        spans: Arc::new(spans),
         stop_signal: Arc::clone(stop_signal),
     })
 }
@@ -262,17 +266,19 @@ fn open_data(
 ) -> Result<Opened, StartError> {
     let has_run = matches!(found, Bootstrap::Restart(_));
     let opened = data_dir::open(config, protocol, found)?;
-    let forget_removal =
-        || Removal::forget(&config.data_dir).map_err(io("cannot delete the record of an earlier removal"));
+    let forget_refusals = || {
+        Removal::forget(&config.data_dir).map_err(io("cannot delete the record of an earlier removal"))?;
+        KnownSpans::forget(&config.data_dir).map_err(io("cannot delete the file `spans`"))
+    };
     if !has_run {
-        forget_removal()?;
+        forget_refusals()?;
     }
     if !config.force_new_cluster || !has_run {
         return Ok(opened);
     }
     let identity = opened.identity;
     force_new::force(config, services, opened)?;
-    forget_removal()?;
+    forget_refusals()?;
     data_dir::open(config, protocol, Bootstrap::Restart(identity))
 }
 

@@ -33,6 +33,7 @@ use super::tls;
 use quorate_config::{ClusterState, Config, Url, same_urls};
 use quorate_node::identity::{Identity, InitialCluster};
 use quorate_node::known_disks::KnownDisks;
+use quorate_node::known_spans::KnownSpans;
 use quorate_node::peers::question;
 use quorate_node::peers::stream::PeerTls;
 
@@ -64,8 +65,9 @@ pub enum Bootstrap {
 /// # Errors
 /// Fails if the flags do not fit the cluster, or if the other members must be asked and none answers.
 pub fn bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartError> {
+    let is_lost = || KnownDisks::is_lost(&config.data_dir) || KnownSpans::is_rolled_back(&config.data_dir);
     match identity_in(&config.data_dir, protocol) {
-        Ok(Some(_)) if config.replace_lost_disk && KnownDisks::is_lost(&config.data_dir) => {}
+        Ok(Some(_)) if config.replace_lost_disk && is_lost() => {}
         Ok(Some(identity)) => return Ok(Bootstrap::Restart(identity)),
         Ok(None) => {}
         // With `--replace-lost-disk`, a damaged log counts as a lost disk.

@@ -6,6 +6,7 @@
 //! | `state/` | the state of the first group |
 //! | `state-<id>/` | the state of any other group |
 //! | `disks` | the identity of this disk, and those of the other members' disks |
+//! | `spans` | how far the other members' logs have come |
 //! | `founder` | exists if the member has founded a cluster that is large enough for observers |
 //! | `removed` | exists once the member knows that it has been removed from the cluster |
 //! | `files-label`, `files-label-ID` | copies of the labels that identify the member's folders of blocks |

@@ -72,11 +72,13 @@ impl<'a> Own<'a> {
 /// because data would be lost needlessly.
 pub fn find(own: &Own<'_>, meta: &Meta) -> Result<BTreeSet<u64>, StartError> {
     let refuse = |why| StartError::NotForced { why };
+    let tls = tls::for_peers(own.config)?;
     if own.config.surviving_members.is_empty() {
+        check_majority_is_lost(own, meta, &tls).map_err(refuse)?;
         return check_nothing_is_lost(own, meta).map(|()| BTreeSet::new()).map_err(refuse);
     }
     let others = named(own, meta).map_err(refuse)?;
-    check_members(own, meta, &others, &tls::for_peers(own.config)?).map_err(refuse)?;
+    check_members(own, meta, &others, &tls).map_err(refuse)?;
     if let Some(shortage) =
         shortage_of_fragments(meta, |id| id == own.identity.member || others.contains(&id))
     {
@@ -100,6 +102,24 @@ fn shortage_of_fragments(meta: &Meta, survives: impl Fn(u64) -> bool) -> Option<
          Keep the folders of blocks of all other members: see \"Failures\" in docs/s3/erasure.md",
         code.data(),
         codes.len()
+    ))
+}
+
+/// Fails if this member and those that answer are a majority. The flag may then have been left in the
+/// configuration, and would make two clusters of one.
+fn check_majority_is_lost(own: &Own<'_>, meta: &Meta, tls: &PeerTls) -> Result<(), String> {
+    let voters = BTreeSet::from_iter(meta.members.quorum_voters());
+    let others = meta.members.iter().filter(|it| it.id != own.identity.member && voters.contains(&it.id));
+    let running = others.filter(|member| own.ask(tls, member).is_some());
+    let running = Vec::from_iter(running.map(|member| meta.members.name_of(member.id)));
+    if running.is_empty()
+        || running.len() + usize::from(voters.contains(&own.identity.member)) <= voters.len() / 2
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "a majority is left, with {}: start this member without the flag. To give up their data, stop them first",
+        running.join(", ")
     ))
 }
 

@@ -15,6 +15,7 @@ use crate::node::descriptors::Slots;
 use crate::node::groups::{FIRST_GROUP, GroupHandle, Groups};
 use crate::node::identity::Identity;
 use crate::node::known_disks::KnownDisks;
+use crate::node::known_spans::KnownSpans;
 use crate::node::level::Level;
 use crate::node::stop_signal::StopSignal;
 
@@ -95,6 +96,7 @@ pub fn local(data_dir: &Path, cluster: u64, node: NodeId) -> Local {
         incarnation: 1,
         level: Arc::new(Level::new(3)),
         disks: Arc::new(disks),
+        spans: Arc::new(KnownSpans::open(data_dir, node, 1).expect("no file")),
         stop_signal: Arc::new(StopSignal::new(crossbeam_channel::unbounded().0)),
     }
 }

@@ -88,10 +88,11 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     let handshake = peers.track(peers.local.node, &socket);
     socket.set_nodelay(true)?;
     let mut socket = peers.tls.accept(socket, TIMEOUT)?;
+    socket.check_revocation(&peers.watchlist)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     socket.socket().set_write_timeout(Some(TIMEOUT))?;
     let from = shake_hands(peers, &mut socket)?;
-    socket.watch(&peers.watchlist, from.map(|member| member.0));
+    socket.watch(&peers.watchlist, from.map(|member| member.0))?;
     let Some(from) = from else {
         return serve_unknown_peer(peers, &mut socket);
     };
@@ -305,6 +306,10 @@ impl InboundConnection<'_> {
 
     fn take_request(&self, token: u64, body: bytes::Bytes) -> io::Result<()> {
         let ask = PeerRequest::decode(&mut Reader::new(body));
+        if let Ok(PeerRequest::Written { span }) = ask {
+            self.peers.local.spans.learn(span);
+            return Ok(());
+        }
         if let Ok(PeerRequest::Condition { condition }) = ask {
             let condition = Reader::whole(condition).map_err(io::Error::other)?;
             self.peers.detector.write().on_condition(self.from, condition);

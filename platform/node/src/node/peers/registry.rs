@@ -19,7 +19,7 @@ use quorate_protocol::{Levels, NodeId};
 use quorate_storage::ImageReader;
 use quorate_tls::watchlist::Watchlist;
 use quorate_wire::{
-    Disks, FrameError, Hello, HelloError, Packet, PeerRequest, PeerResponse, Roster, encode_message,
+    Disks, FrameError, Hello, HelloError, Packet, PeerRequest, PeerResponse, Roster, Spans, encode_message,
 };
 use tokio::sync::oneshot;
 
@@ -31,6 +31,7 @@ use super::tunnel::{Purpose, TakeTunnel, Tunnel};
 use crate::node::descriptors::Slots;
 use crate::node::groups::{FIRST_GROUP, GroupId, Groups};
 use crate::node::known_disks::KnownDisks;
+use crate::node::known_spans::KnownSpans;
 use crate::node::level::Level;
 use crate::node::stop_signal::StopSignal;
 
@@ -49,6 +50,7 @@ pub struct Local {
     pub incarnation: u64,
     pub level: Arc<Level>,
     pub disks: Arc<KnownDisks>,
+    pub spans: Arc<KnownSpans>,
     pub stop_signal: Arc<StopSignal>,
 }
 
@@ -65,16 +67,18 @@ impl Local {
             incarnation: self.incarnation,
             removed: false,
             disks: if has_levels { self.disks.for_hello(to) } else { Disks::default() },
+            spans: if has_levels { self.spans.for_hello(to) } else { Spans::default() },
         }
     }
 
     /// Checks a peer's hello. `dialled` is the member that was dialled, if this end has dialled. Stops this
-    /// member if the peer knows it with another disk.
+    /// member if the peer knows it with another disk, or with a later state of this one.
     pub(super) fn check(&self, theirs: &Hello, dialled: Option<NodeId>) -> Result<(), HelloError> {
         let Local { protocol, cluster, node, .. } = *self;
         theirs.check(&quorate_wire::Local { protocol, cluster, node, dialled })?;
-        self.disks.admit(theirs, self.level.get()).inspect_err(|error| {
-            if let HelloError::OwnDisk { .. } = error {
+        let admitted = self.disks.admit(theirs, self.level.get()).and_then(|()| self.spans.admit(theirs));
+        admitted.inspect_err(|error| {
+            if let HelloError::OwnDisk { .. } | HelloError::OwnRollback { .. } = error {
                 self.stop_signal.fail(error.to_string());
             }
         })
@@ -122,7 +126,7 @@ impl std::fmt::Debug for Images {
 }
 
 pub struct Peers {
-    pub(super) local: Local,
+    pub(crate) local: Local,
     pub(super) tls: PeerTls,
     /// The connections of peers and of clients on which a certificate was presented.
     pub watchlist: Watchlist,
@@ -420,6 +424,7 @@ impl Peers {
         for thread in threads {
             let _ = thread.join();
         }
+        self.local.spans.save();
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

@@ -105,3 +105,27 @@ fn only_a_replica_that_differs_is_reported_and_it_does_not_serve_until_it_is_rep
     assert_right(&store.cluster);
     assert_all_agree(&store.cluster);
 }
+
+#[test]
+fn replicas_that_differ_serve_nothing_until_a_majority_agrees() {
+    let mut store = Store::of(Cluster::start(Store::setup(3, "raft").flag(FLAG)));
+    store.roaming(0).retry(|client| client.put(BUCKET, "key", b"the right bytes"));
+    let read = |cluster: &Cluster, at| cluster.s3(at).get(BUCKET, "key").map(|it| it.map(|it| it.text()));
+    let is_right = |cluster: &Cluster, at| read(cluster, at).is_ok_and(|it| it.unwrap() == "the right bytes");
+    (0..3).for_each(|at| wait_until!(is_right(&store.cluster, at), TIMEOUT, "m{at} does not serve"));
+    [1, 2].into_iter().for_each(|at| store.cluster.stop(at));
+    falsify(&store.cluster, 2, b"the right bytes", b"the wrong bytes");
+    store.cluster.restart(2);
+    [0, 2].into_iter().for_each(|at| store.cluster.member_mut(at).says("no majority agrees"));
+    assert!(read(&store.cluster, 2).is_err(), "{:?}", read(&store.cluster, 2));
+    let status = || String::from_utf8_lossy(&store.cluster.run(&[0], &["status"]).stderr).into_owned();
+    wait_until!(status().contains("the replicas differ"), TIMEOUT, "{}", status());
+
+    // No comparison takes place after this restart.
+    [0, 2].into_iter().for_each(|at| store.cluster.kill(at));
+    store.cluster.launch(2);
+    store.cluster.member_mut(2).says("no majority agrees");
+    store.cluster.start_all();
+    store.cluster.member_mut(0).says("this replica agrees with the majority");
+    (0..3).for_each(|at| wait_until!(is_right(&store.cluster, at), TIMEOUT, "m{at} does not serve"));
+}

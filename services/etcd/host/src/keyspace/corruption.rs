@@ -23,11 +23,12 @@ use quorate_node::workers::report_failure;
 
 use super::KeyspaceReplica;
 
-/// Marks a replica as diverged while the alarm `CORRUPT` names its member. A sole replica is not marked,
-/// because no other one could serve instead.
+/// Marks a replica as diverged while the alarm `CORRUPT` names its member, or all. A sole replica is not
+/// marked, because no other one could serve instead.
 pub fn follow_alarm(replica: &Replica, meta: &Meta) {
-    let alarm = Alarm { kind: AlarmKind::Corrupt, member: replica.member() };
-    let is_named = meta.maintenance.as_ref().is_some_and(|it| it.alarms.contains_key(&alarm));
+    let alarms = [replica.member(), 0].map(|member| Alarm { kind: AlarmKind::Corrupt, member });
+    let is_raised = |alarm| meta.maintenance.as_ref().is_some_and(|it| it.alarms.contains_key(alarm));
+    let is_named = alarms.iter().any(is_raised);
     replica.set_diverged(is_named && quorate_group::membership(meta).nodes().len() > 1);
 }
 

@@ -61,6 +61,7 @@ fn explain(cause: &str) -> (&str, &str) {
         "alarm-corrupt" => {
             ("Refusing requests, with the alarm CORRUPT", "See `quorate alarm list --keyspace NAME`")
         }
+        "disputed" => ("Refusing requests, the replicas differ", "See `quorate files status`"),
         "alarm-nospace" => ("Refusing writes, with the alarm NOSPACE", "Compact, or raise the quota"),
         "disk-full" => ("Refusing new data, for lack of disk space", "See `quorate node list`"),
         "no-master-key" => {
@@ -233,8 +234,11 @@ impl<'a> Findings<'a> {
         let mut by_cause: BTreeMap<_, Vec<&pb::GroupHealth>> = BTreeMap::new();
         for group in &self.status.groups {
             for refusal in &group.refusals {
-                let is_of_shard = group.kind == "shard" && refusal.cause == "at-limit";
-                let cause = if is_of_shard { "at-limit of a shard" } else { &refusal.cause };
+                let cause = match (&*group.kind, &*refusal.cause) {
+                    ("shard", "at-limit") => "at-limit of a shard",
+                    ("bucket", "alarm-corrupt") => "disputed",
+                    (_, cause) => cause,
+                };
                 by_cause.entry((!refusal.failure, cause, &refusal.members)).or_default().push(group);
             }
         }
