@@ -308,7 +308,7 @@ impl Application {
         let attempt = || {
             let id = id.clone();
             client.request(move |streams| async move {
-                streams.end_transaction(&id, producer, is_commit, renews_epoch).await
+                streams.end_transaction(&id, producer, is_commit, renews_epoch, None).await
             })
         };
         let result = match attempt().await {

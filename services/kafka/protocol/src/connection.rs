@@ -4,6 +4,7 @@
 //! meanwhile are then served together, with one command for each shard. That keeps a producer's order, and
 //! makes the commands grow with the load.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::IpAddr;
@@ -41,6 +42,9 @@ const MAX_QUEUED_BYTES: usize = 8 << 20;
 /// member share one log, so any other write may have to wait behind this many bytes.
 const MAX_JOINED_BYTES: usize = 2 << 20;
 
+/// The number of producers whose transactions a connection remembers. A forgotten one repeats a request.
+const MAX_PRODUCERS: usize = 1_024;
+
 /// How long the request in progress may take once the member is stopping.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -66,6 +70,10 @@ pub(crate) struct Connection<'a> {
     /// The first partition whose records did not fit into the last response to a fetch.
     pub unserved: Mutex<Option<PartitionId>>,
     pub fetch_session: Mutex<FetchSession>,
+    /// Unique in the cluster.
+    pub id: u64,
+    /// For each producer id, the number of the last transaction during which a request was served.
+    transactions: Mutex<BTreeMap<i64, u64>>,
     /// The size of the requests that have been read but not answered.
     queued_bytes: watch::Sender<usize>,
     /// True once the client has closed the connection.
@@ -98,6 +106,8 @@ impl Service {
             sasl: Mutex::default(),
             unserved: Mutex::default(),
             fetch_session: Mutex::default(),
+            id: self.streams.volumes().host().nonce(),
+            transactions: Mutex::default(),
             queued_bytes: watch::Sender::new(0),
             is_closed: watch::Sender::new(false),
         };
@@ -121,6 +131,16 @@ impl Service {
 impl Connection<'_> {
     pub fn rights(&self) -> Rights {
         Rights::new(&*self.service.users, self.login.lock().as_ref())
+    }
+
+    /// Notes that a request is served during a transaction. Returns true if an earlier one was, too, so that
+    /// this one is not [delayed](quorate_streams::transaction) from a previous transaction.
+    pub fn confirm(&self, producer_id: i64, number: u64) -> bool {
+        let mut transactions = self.transactions.lock();
+        if transactions.len() >= MAX_PRODUCERS && !transactions.contains_key(&producer_id) {
+            transactions.pop_first();
+        }
+        transactions.insert(producer_id, number) == Some(number)
     }
 
     /// Runs a future that may wait for long. Returns `None` if the connection is closed first.

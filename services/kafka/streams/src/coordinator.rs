@@ -10,6 +10,7 @@
 //!
 //! That is the classic protocol. [`consumers`] hosts the groups that use the consumer protocol.
 
+mod connections;
 mod consumer_calls;
 mod consumers;
 mod membership;
@@ -63,6 +64,8 @@ pub(crate) struct Coordinator {
     next_request: u64,
     /// An upper bound on the memory that the members of all consumer groups take. Each tick recomputes it.
     bytes: usize,
+    /// For each producer id, the connection on which it may add offsets to its transactions.
+    connections: BTreeMap<i64, u64>,
 }
 
 impl Coordinator {
@@ -81,6 +84,7 @@ impl Coordinator {
             stamp,
             in_flight: BTreeMap::new(),
             dropped: Vec::new(),
+            connections: BTreeMap::new(),
             // All commands of earlier leaders are applied by now, but the orderer's notice that one was
             // dropped may still arrive. Fresh request numbers keep such a notice from matching a new command.
             next_request: state.store().meta().applied_index << 20,
@@ -128,6 +132,9 @@ impl Coordinator {
         if matches!(call, GroupCall::List) {
             return send([(token, Ok(GroupAnswer::Listed(self.list(state))))].into(), context);
         }
+        let Some(call) = self.unless_delayed(call) else {
+            return send([(token, Err(Error::TransactionIsEnding))].into(), context);
+        };
         let now_ms = context.now.monotonic_ms;
         self.stamp = self.stamp.saturating_add(1);
         let scope = Scope { state, name: &name, owner, now: Now { ms: now_ms, stamp: self.stamp } };

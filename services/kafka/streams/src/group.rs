@@ -148,6 +148,17 @@ pub enum GroupCall {
     Configure(Vec<(GroupSetting, Option<u32>)>),
     /// Lists the settings of all groups of the shard.
     ListConfigured,
+    /// Like `CommitInTransaction`, for a producer that keeps its epoch. It fails with
+    /// [`Error::TransactionIsEnding`] if it may be a [delayed request](crate::transaction). Needs level 8.
+    CommitOnConnection {
+        connection: u64,
+        /// True if the client has sent the request after it got an answer during the ticket's transaction.
+        is_confirmed: bool,
+        identity: Identity,
+        generation: i32,
+        offsets: Vec<(PartitionId, Offset)>,
+        ticket: Ticket,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -293,6 +304,7 @@ layout!(enum GroupCall "group: unknown call" {
     53 => Settings,
     54 => Configure(edits),
     55 => ListConfigured,
+    100 => CommitOnConnection { connection, is_confirmed, identity, generation, offsets, ticket },
 });
 layout!(enum GroupAnswer "group: unknown answer" {
     1 => Done,

@@ -163,6 +163,9 @@ impl<S: Storage> Kind for ShardKind<S> {
             Command::Mark(marker) => Some(Output::Appended(state.written_by(marker.producer.id))),
             _ => None,
         });
+        if let (Command::Mark(marker), Some(coordinator)) = (&command, &mut self.coordinator) {
+            coordinator.on_marker(marker);
+        }
         let outcome = state.apply(index, time_ms, command);
         match (origin, &mut self.coordinator) {
             (0, Some(coordinator)) => coordinator.on_applied(request, outcome, context),
@@ -182,6 +185,8 @@ impl<S: Storage> Kind for ShardKind<S> {
             (Input::Group { token, .. } | Input::OwnedGroup { token, .. }, None) => {
                 context.outputs.push(Output::Group { token, answer: Err(Error::NotHere) })
             }
+            // The sender repeats the message.
+            (Input::Txn(..), _) if state.has_undated_loss() => {}
             (Input::Txn(from, message), _) => {
                 self.transactions.receive(&state.site, TxnMessage::Message(from, message), context);
             }
@@ -211,7 +216,9 @@ impl<S: Storage> Kind for ShardKind<S> {
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.tick(context);
         }
-        self.transactions.tick(&state.site, context);
+        if !state.has_undated_loss() {
+            self.transactions.tick(&state.site, context);
+        }
     }
 
     fn is_active(&self, state: &Self::State) -> bool {

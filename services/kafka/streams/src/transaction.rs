@@ -13,6 +13,17 @@
 //!
 //! The coordinator numbers the transactions, and a participant refuses a ticket for a transaction that has
 //! already ended there. So a delayed batch never opens a transaction that nobody will end.
+//!
+//! # Delayed requests
+//!
+//! Before KIP-890, a request does not say which of its producer's transactions it belongs to. One that the
+//! network or a paused member delays past its retry could decide the next transaction, or add offsets to it.
+//! But a client retries on a new connection, and sends nothing more on the old one. So a connection is
+//! *confirmed* for a transaction once it has been answered during that transaction. `EndTxn` needs a
+//! confirmed connection, and otherwise gets an error that clients retry, which confirms it.
+//!
+//! Offsets go to another coordinator, where that would cost each transaction a retry. So that one remembers
+//! the producer's last confirmed connection, and trusts it until another is confirmed or the producer aborts.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use quorate_kafka::Code;
-use quorate_kafka::messages::{end_txn, find_coordinator, init_producer_id, offset_fetch, txn_offset_commit};
+use quorate_kafka::messages::{
+    add_offsets_to_txn, end_txn, find_coordinator, init_producer_id, offset_fetch, txn_offset_commit,
+};
 use quorate_kafka::records::{self, Codecs, Record, Sequence};
 use quorate_streams::batch::{self, GZIP, HEADER_BYTES, Header};
 use quorate_streams::compaction::Compression;
@@ -60,27 +62,30 @@ impl Writer {
     /// Writes a value to both partitions of `t`, and adds an offset of the consumer group `g` to the
     /// transaction.
     fn write(&self, kafka: &mut Client, value: &str, committed_offset: i64) {
-        use txn_offset_commit::{Request, RequestPartition, RequestTopic};
         for partition in 0..2 {
             assert_eq!(
                 self.send_batch(kafka, "t", partition, self.batch(&[("key", Some(value))])),
                 Code::NONE
             );
         }
+        let answer = kafka.retry(5, &self.offsets(committed_offset), |it| it.topics[0].partitions[0].error);
+        assert_eq!(answer.topics[0].partitions[0].error, Code::NONE);
+    }
+
+    fn offsets(&self, committed_offset: i64) -> txn_offset_commit::Request {
+        use txn_offset_commit::{Request, RequestPartition, RequestTopic};
         let Writer { id, producer_id, producer_epoch } = *self;
         let partitions = vec![RequestPartition { committed_offset, ..Default::default() }];
         let topics = vec![RequestTopic { name: "t".into(), topic_id: 0, partitions }];
         let group = "g".into();
-        let request = Request {
+        Request {
             transactional_id: id.into(),
             group,
             producer_id,
             producer_epoch,
             topics,
             ..Default::default()
-        };
-        let answer = kafka.retry(5, &request, |it| it.topics[0].partitions[0].error);
-        assert_eq!(answer.topics[0].partitions[0].error, Code::NONE);
+        }
     }
 
     pub fn end(&mut self, kafka: &mut Client, committed: bool) -> Code {
@@ -138,6 +143,52 @@ fn fill_compacted_topic(kafka: &mut Client) -> String {
         assert_eq!(writer.end(kafka, is_commit), Code::NONE);
     }
     format!("kept\nnew\n{large}\n")
+}
+
+/// A request that is sent once, and never repeated, stands for one that was delayed on an abandoned
+/// connection.
+#[test]
+fn a_delayed_request_of_a_producer_that_keeps_its_epoch_stays_out_of_its_next_transaction() {
+    let cluster = &Cluster::start(super::setup(1).at_highest_level());
+    let [mut kafka, mut first, mut second, mut third] = [(); 4].map(|()| client(cluster, &[0]));
+    kafka.create_topic("t", 1, &[]);
+    let writer = Writer::new(&mut kafka, "id");
+    let Writer { id, producer_id, producer_epoch } = writer;
+    let ending =
+        |committed| end_txn::Request { transactional_id: id.into(), producer_id, producer_epoch, committed };
+    let end = |on: &mut Client, committed| {
+        assert_eq!(on.retry(3, &ending(committed), |it| it.error).error, Code::NONE);
+    };
+    let begin = |on: &mut Client| {
+        let group = "g".into();
+        let request =
+            add_offsets_to_txn::Request { transactional_id: id.into(), producer_id, producer_epoch, group };
+        assert_eq!(on.retry(3, &request, |it| it.error).error, Code::NONE);
+    };
+    let code = |it: &txn_offset_commit::Response| it.topics[0].partitions[0].error;
+    let add =
+        |on: &mut Client, offset| assert_eq!(code(&on.retry(3, &writer.offsets(offset), code)), Code::NONE);
+
+    begin(&mut first);
+    add(&mut first, 1);
+    add(&mut second, 1);
+    end(&mut kafka, true);
+    begin(&mut kafka);
+    assert_eq!(code(&second.call(3, &writer.offsets(2))), Code::NONE, "a trusted connection needs no retry");
+    first.call(3, &writer.offsets(1));
+    end(&mut kafka, true);
+    assert_eq!(stable_commit(&mut kafka), (Code::NONE, 2));
+
+    begin(&mut third);
+    end(&mut kafka, true);
+    begin(&mut kafka);
+    add(&mut second, 3);
+    third.call(3, &ending(true));
+    end(&mut kafka, false);
+    begin(&mut kafka);
+    second.call(3, &writer.offsets(3));
+    end(&mut kafka, true);
+    assert_eq!(stable_commit(&mut kafka), (Code::NONE, 2));
 }
 
 mod long {

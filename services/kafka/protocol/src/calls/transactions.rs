@@ -1,8 +1,9 @@
 //! The calls by which a producer gets its id, and begins and ends its transactions.
 
+use quorate_kv::levels::SHARD_LOSSES;
 use quorate_streams::group::{GroupCall, Identity, Offset};
 use quorate_streams::limits::MAX_TRANSACTIONAL_ID_BYTES;
-use quorate_streams::transaction::{Enlistment, Producer};
+use quorate_streams::transaction::{Enlistment, Phase, Producer};
 use quorate_streams::{Error, PartitionId, shard_of_group};
 
 use super::Call;
@@ -86,6 +87,13 @@ impl Call<'_> {
         producer.map_err(|error| self.code_for_producer(error, 4))
     }
 
+    async fn enlist(&self, enlistment: Enlistment) -> Result<(), Code> {
+        let ticket = self.service.streams.enlist(enlistment, true).await;
+        let ticket = ticket.map_err(|error| self.code_for_producer(error, 2))?;
+        self.connection.confirm(ticket.producer.id, ticket.number);
+        Ok(())
+    }
+
     /// Adds the request's partitions to the producer's transaction: either all of them, or none.
     pub(super) async fn add_partitions_to_txn(
         &self,
@@ -103,8 +111,7 @@ impl Call<'_> {
             let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
             let enlistment =
                 Enlistment { id: request.transactional_id.clone(), producer, shards, partitions };
-            let ticket = self.service.streams.enlist(enlistment, true).await;
-            ticket.map(drop).map_err(|error| self.code_for_producer(error, 2))
+            self.enlist(enlistment).await
         } else {
             Err(Code::OPERATION_NOT_ATTEMPTED)
         };
@@ -127,11 +134,7 @@ impl Call<'_> {
             self.check_transactional_id(&id).and(self.check_group(&group))?;
             let enlistment =
                 enlistment_of_group(&id, Producer { id: producer_id, epoch: producer_epoch }, &group);
-            self.service
-                .streams
-                .enlist(enlistment, true)
-                .await
-                .map_err(|error| self.code_for_producer(error, 2))
+            self.enlist(enlistment).await
         };
         add_offsets_to_txn::Response { error: code_of(&added.await), throttle_ms: 0 }
     }
@@ -194,9 +197,38 @@ impl Call<'_> {
             error => Code::of_group(error),
         })?;
         let identity = Identity { id: request.member_id.clone(), instance: request.instance_id.clone() };
-        let call =
-            GroupCall::CommitInTransaction { identity, generation: request.generation, offsets, ticket };
-        self.coordinate(&request.group, call).await.map(drop).map_err(|code| self.stale_epoch_since(6, code))
+        let generation = request.generation;
+        let level = self.service.streams.volumes().host().level();
+        let call = if self.version() < KIP_890_VERSION && level >= SHARD_LOSSES {
+            let connection = self.connection.id;
+            let is_confirmed = self.connection.confirm(producer.id, ticket.number);
+            GroupCall::CommitOnConnection { connection, is_confirmed, identity, generation, offsets, ticket }
+        } else {
+            GroupCall::CommitInTransaction { identity, generation, offsets, ticket }
+        };
+        self.coordinate(&request.group, call).await.map(drop).map_err(|code| match code {
+            // KafkaJS has no later version, and retries no other code.
+            Code::CONCURRENT_TRANSACTIONS if self.version() <= 1 => Code::UNKNOWN_TOPIC_OR_PARTITION,
+            Code::CONCURRENT_TRANSACTIONS => Code::COORDINATOR_LOAD_IN_PROGRESS,
+            code => self.stale_epoch_since(6, code),
+        })
+    }
+
+    /// Decides the transaction of a producer that keeps its epoch, unless the request may be
+    /// [delayed](quorate_streams::transaction).
+    async fn end_if_confirmed(
+        &self,
+        id: &str,
+        producer: Producer,
+        is_commit: bool,
+    ) -> Result<Producer, Error> {
+        let streams = &self.service.streams;
+        let (latest, _) = streams.transaction(id).await?.ok_or(Error::UnknownProducer)?;
+        let is_undecided = (latest.phase, latest.producer) == (Phase::Ongoing, producer);
+        if is_undecided && !self.connection.confirm(producer.id, latest.number) {
+            return Err(Error::TransactionIsEnding);
+        }
+        streams.end_transaction(id, producer, is_commit, false, Some(latest.number)).await
     }
 
     pub(super) async fn end_txn(&self, request: end_txn::Request) -> end_txn::Response {
@@ -204,8 +236,10 @@ impl Call<'_> {
         let producer = Producer { id: producer_id, epoch: producer_epoch };
         let ended = async {
             self.check_transactional_id(&id)?;
-            let renews_epoch = self.version() >= KIP_890_VERSION;
-            let next = self.service.streams.end_transaction(&id, producer, committed, renews_epoch).await;
+            let next = match self.version() >= KIP_890_VERSION {
+                true => self.service.streams.end_transaction(&id, producer, committed, true, None).await,
+                false => self.end_if_confirmed(&id, producer, committed).await,
+            };
             next.map_err(|error| self.code_for_producer(error, 2))
         };
         match ended.await {

@@ -77,7 +77,8 @@ impl Streams {
     }
 
     /// Decides a transaction, and returns the producer for the next transaction. All participants have their
-    /// markers by then, so a linearizable read finds the outcome.
+    /// markers by then, so a linearizable read finds the outcome. A producer that keeps its epoch decides the
+    /// transaction `number`, or without one the latest.
     ///
     /// # Errors
     /// Fails if the coordinator refuses the request, or if a shard does not answer. In the latter case the
@@ -88,6 +89,7 @@ impl Streams {
         producer: Producer,
         is_commit: bool,
         renews_epoch: bool,
+        number: Option<u64>,
     ) -> Result<Producer, Error> {
         let coordinator = self.coordinator(id)?;
         if is_commit && self.dates_losses() {
@@ -96,8 +98,10 @@ impl Streams {
         let decided = if renews_epoch {
             coordinator.step_with_id(|spare_id| Step::EndAndRenew { producer, is_commit, spare_id }).await?
         } else {
-            let (Transaction { number, .. }, _) =
-                self.transaction(id).await?.ok_or(Error::UnknownProducer)?;
+            let number = match number {
+                Some(number) => number,
+                None => self.transaction(id).await?.ok_or(Error::UnknownProducer)?.0.number,
+            };
             coordinator.step(Step::End { producer, is_commit, number }).await?
         };
         coordinator.complete(&decided).await?;

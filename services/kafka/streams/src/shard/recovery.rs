@@ -72,6 +72,12 @@ impl<S: Storage> ShardState<S> {
         self.loss_ms(self.applied_rebuilds())
     }
 
+    /// Returns true from a recovery until a command has told the shard the time. Meanwhile it must not learn
+    /// the decision of a [transaction with keys](crate::outbox), whose only time may precede the loss.
+    pub(super) fn has_undated_loss(&self) -> bool {
+        self.is_upgraded && self.last_loss_ms().is_none()
+    }
+
     fn applied_rebuilds(&self) -> u64 {
         Rebuild::count_before(self.store().meta().applied_index)
     }
@@ -96,10 +102,7 @@ impl<S: Storage> ShardState<S> {
 
     /// Returns the highest offset that a partition's next record can get, as of the last applied entry.
     pub(super) fn next_offset(&self, id: PartitionId) -> i64 {
-        match self.last_loss_ms() {
-            None if self.is_upgraded => i64::MAX,
-            _ => self.next_offset_after(id, self.applied_rebuilds()),
-        }
+        if self.has_undated_loss() { i64::MAX } else { self.next_offset_after(id, self.applied_rebuilds()) }
     }
 
     fn next_offset_after(&self, id: PartitionId, rebuilds: u64) -> i64 {

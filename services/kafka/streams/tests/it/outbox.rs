@@ -370,6 +370,23 @@ fn a_transaction_that_outlasts_a_recovery_lets_no_topic_reuse_offsets() {
 }
 
 #[test]
+fn a_transaction_that_outlasts_a_recovery_continues_after_the_offsets_of_the_clock() {
+    let mut world = prepared();
+    let upgrade = Command::Upgrade { may_replace: false };
+    let shard = &mut world.shards.get_mut(&2).unwrap().1;
+    shard.apply(START_MS, upgrade.clone());
+    // A lost write may have got this offset, after a restore or an earlier recovery.
+    let seen = (START_MS as i64 + 1_000) * 2_048;
+    rebuild(shard);
+    (0..20).for_each(|_| world.tick(100));
+    world.shards.get_mut(&2).unwrap().1.apply(START_MS + 2_000, upgrade);
+    world.settle().unwrap();
+    assert_eq!(world.marks(2), [1]);
+    let end_offset = world.shards[&2].1.state.bounds(partition(1, 0)).unwrap().end_offset;
+    assert!(end_offset - 1 > seen, "{end_offset}");
+}
+
+#[test]
 fn a_shard_forgets_old_decisions() {
     let mut world = World::new(0, None);
     let mut sizes = Vec::new();

@@ -2,7 +2,8 @@
 
 use quorate_kv::Rebuild;
 use quorate_streams::batch::Header;
-use quorate_streams::group::Offset;
+use quorate_streams::group::{GroupCall, Identity, Offset};
+use quorate_streams::transaction::{Producer, Ticket};
 use quorate_streams::{
     Answer, Append, Command, Data, Disposal, Error, Import, Outcome, OwnerMove, PartitionId, Query, Read,
 };
@@ -147,4 +148,17 @@ fn losses_and_moves_keep_their_encodings() {
     check_at(8, "queries", [Query::LastLoss]);
     check_at(8, "answers", [shard.state.query(&Query::LastLoss)]);
     check_at(8, "stored", stored(shard).into_iter().filter(|(key, _)| b"JLMT".contains(&key[0])));
+}
+
+#[test]
+fn a_commit_on_a_connection_keeps_its_encoding() {
+    let call = GroupCall::CommitOnConnection {
+        connection: 1,
+        is_confirmed: true,
+        identity: Identity::default(),
+        generation: 2,
+        offsets: vec![(partition(1, 0), Offset::default())],
+        ticket: Ticket { id: "id".into(), producer: Producer { id: 3, epoch: 4 }, number: 5 },
+    };
+    check_at(8, "group-calls", [call]);
 }

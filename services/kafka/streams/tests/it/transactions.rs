@@ -77,7 +77,7 @@ impl Writer {
 
     pub async fn end(&mut self, is_commit: bool) -> Result<(), Error> {
         let next =
-            self.member().end_transaction(self.id, self.producer, is_commit, self.renews_epoch).await?;
+            self.member().end_transaction(self.id, self.producer, is_commit, self.renews_epoch, None).await?;
         if std::mem::replace(&mut self.producer, next) != next {
             self.sequences.clear();
         }
