@@ -62,7 +62,7 @@ fn sentences(plan: &pb::ShardsResetResponse) -> Vec<String> {
     lines
 }
 
-/// Searches all topics for records whose blocks no running member has.
+/// Searches all topics for records whose blocks no member has.
 pub async fn lost_records(context: &Context) -> LossReport {
     let found = LostRecords::find(&context.client).await;
     LossReport {
@@ -165,15 +165,27 @@ impl LostRecords {
         }
     }
 
-    /// Returns a sentence that counts the lost records, if there are any.
+    /// Returns a sentence that counts the lost ranges, if there are any. Their offsets do not tell the number
+    /// of records.
     fn summary(&self) -> Option<String> {
-        let count: u64 = self.ranges.iter().map(|(_, it)| it.end_offset.abs_diff(it.start_offset)).sum();
-        (count > 0).then(|| {
+        (!self.ranges.is_empty()).then(|| {
             format!(
-                "no running member has the blocks of {}, and consumers stop there: move their offsets to END, or \
-                 see `quorate topic trim`",
-                counted(count, "record")
+                "no member has the blocks of {} of records, and consumers stop there: move their \
+                 offsets to END, or see `quorate topic trim`",
+                counted(self.ranges.len() as u64, "range")
             )
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_in_the_offsets_is_not_counted_as_lost_records() {
+        let mut found = LostRecords::default();
+        found.add("t", pb::LostRecords { partition: 0, start_offset: 0, end_offset: 1 << 52 });
+        assert!(found.summary().is_some_and(|text| text.contains("of 1 range of records")));
     }
 }

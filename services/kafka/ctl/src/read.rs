@@ -1,5 +1,6 @@
 //! `quorate topic read`.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use base64::Engine;
@@ -19,6 +20,9 @@ const WAIT_MS: u32 = 500;
 const MAX_RETRIES: u32 = 20;
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The factor by which the search for the last records widens its steps.
+const GROWTH: u64 = 16;
+
 /// Print the records of a topic, one value on each line
 ///
 /// The partitions are read one after the other. No consumer group is used, and no offset is committed. With
@@ -33,7 +37,7 @@ pub(super) struct Read {
     /// Begin at this offset in each partition, or at the partition's start if that is later
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     from: Option<i64>,
-    /// Begin this many offsets before the end of each partition. The end of a transaction takes one, too
+    /// Begin this many records before the end of each partition
     #[arg(long, value_name = "NUMBER", conflicts_with = "from")]
     last: Option<u64>,
     /// Stop after this many records
@@ -79,7 +83,12 @@ impl Read {
                 silent.push(number);
                 continue;
             }
-            let first = pb::TopicPosition { partition: number, offset: self.first(partition) };
+            let pb::TopicPartition { start_offset, stable_offset, end_offset, .. } = *partition;
+            let offset = match self.last {
+                Some(count) => self.find_last(context, number, start_offset..stable_offset, count).await?,
+                None => self.from.unwrap_or(0).max(start_offset).min(end_offset),
+            };
+            let first = pb::TopicPosition { partition: number, offset };
             positions.push(self.print_until(context, first, partition.stable_offset).await?);
         }
         if !silent.is_empty() {
@@ -101,28 +110,66 @@ impl Read {
         mut position: pb::TopicPosition,
         end: i64,
     ) -> Result<pb::TopicPosition, ClientError> {
-        let mut retries = 0;
         while position.offset < end && self.limit != Some(0) {
-            let pb::TopicPosition { partition, offset } = position;
-            self.print_next(context, std::slice::from_mut(&mut position)).await?;
-            if position.offset > offset {
-                retries = 0;
-            } else if retries < MAX_RETRIES {
-                retries += 1;
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            } else {
-                return Err(ClientError::Input(format!(
-                    "partition {partition} ends at offset {end}, but returns no records from offset {offset} on"
-                )));
-            }
+            let (mut records, next) = self.page(context, position).await?;
+            records.retain(|record| record.offset < end);
+            self.print(context, &records)?;
+            position.offset = next.min(end);
         }
         Ok(position)
     }
 
-    /// Returns the offset at which to begin in a partition.
-    fn first(&self, partition: &pb::TopicPartition) -> i64 {
-        let last = self.last.map(|count| partition.end_offset.saturating_sub_unsigned(count));
-        last.or(self.from).unwrap_or(0).max(partition.start_offset).min(partition.end_offset)
+    /// Returns the first records from a position before the partition's end, and the offset of the next page.
+    async fn page(
+        &self,
+        context: &Context,
+        from: pb::TopicPosition,
+    ) -> Result<(Vec<pb::TopicRecord>, i64), ClientError> {
+        let request = pb::TopicReadRequest { name: self.name.clone(), from: vec![from], wait_ms: WAIT_MS };
+        for _ in 0..=MAX_RETRIES {
+            let pb::TopicReadResponse { records, gap_ends } = context.client.read(&request).await?;
+            let next = records.last().map(|last| last.offset + 1).or(gap_ends.first().map(|end| end.offset));
+            if let Some(next) = next.filter(|next| *next > from.offset) {
+                return Ok((records, next));
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        let pb::TopicPosition { partition, offset } = from;
+        Err(ClientError::Input(format!("partition {partition} returns no records from offset {offset} on")))
+    }
+
+    /// Returns the offset from which `offsets` has `count` committed records, or else its start.
+    ///
+    /// Offsets have gaps of any size, and pages can only be read forwards. So this steps back ever further,
+    /// and bisects what lies between a page and the offsets that it has counted.
+    async fn find_last(
+        &self,
+        context: &Context,
+        partition: u32,
+        offsets: Range<i64>,
+        mut count: u64,
+    ) -> Result<i64, ClientError> {
+        let Range { start, mut end } = offsets;
+        let mut step = count;
+        // The pages that do not reach `end` yet, in order, each with the offsets of its records.
+        let mut pages: Vec<(Range<i64>, Vec<i64>)> = Vec::new();
+        while count > 0 && start < end {
+            let offset = match pages.last() {
+                Some((covered, _)) => covered.end.midpoint(end),
+                None => end.saturating_sub_unsigned(step).max(start),
+            };
+            step = step.saturating_mul(GROWTH);
+            let (records, next) = self.page(context, pb::TopicPosition { partition, offset }).await?;
+            pages.push((offset..next, records.iter().map(|it| it.offset).filter(|it| *it < end).collect()));
+            while let Some((covered, found)) = pages.pop_if(|(covered, _)| covered.end >= end) {
+                if let Some(surplus) = (found.len() as u64).checked_sub(count) {
+                    return Ok(found[surplus as usize]);
+                }
+                count -= found.len() as u64;
+                end = covered.start;
+            }
+        }
+        Ok(end)
     }
 
     /// Prints the records of one response, and advances the read offsets of their partitions.
@@ -134,18 +181,20 @@ impl Read {
         let request =
             pb::TopicReadRequest { name: self.name.clone(), from: positions.into(), wait_ms: WAIT_MS };
         let pb::TopicReadResponse { records, gap_ends } = context.client.read(&request).await?;
-        for position in positions.iter_mut() {
-            if let Some(end) = gap_ends.iter().find(|end| end.partition == position.partition) {
-                position.offset = end.offset;
+        let after_gaps = gap_ends.iter().map(|end| (end.partition, end.offset));
+        for (partition, offset) in after_gaps.chain(records.iter().map(|it| (it.partition, it.offset + 1))) {
+            if let Some(position) = positions.iter_mut().find(|it| it.partition == partition) {
+                position.offset = offset;
             }
         }
+        self.print(context, &records)
+    }
+
+    fn print(&mut self, context: &Context, records: &[pb::TopicRecord]) -> Result<(), ClientError> {
         for record in records.iter().take(self.limit.map_or(usize::MAX, |limit| limit as usize)) {
             let key = self.key_separator.as_ref().map(|text| [&record.key[..], text.as_bytes()].concat());
             let line = [&key.unwrap_or_default()[..], &record.value[..], b"\n"].concat();
             context.output.show(&(record, in_json(record)), line)?;
-            if let Some(position) = positions.iter_mut().find(|it| it.partition == record.partition) {
-                position.offset = record.offset + 1;
-            }
         }
         self.limit = self.limit.map(|limit| limit.saturating_sub(records.len() as u64));
         Ok(())

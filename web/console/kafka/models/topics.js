@@ -8,9 +8,10 @@ import { List } from "../../models/lists.js";
 /** @typedef {import('../../api.js').Api} Api */
 /** @typedef {import('../../api.js').Answer} Answer */
 
-/** Records that are shown, and requests that may be needed for them: an answer has about a megabyte. */
+/** Records that are shown. Fewer are if they have this many bytes, or take this many requests to find. */
 const NEWEST = 20;
-const MAX_READS = 4;
+const MAX_BYTES = 3_000_000;
+const MAX_READS = 128;
 
 /** Pages of consumer groups that are read at a time. */
 const GROUP_PAGES = 4;
@@ -20,7 +21,7 @@ const GROUP_PAGES = 4;
 /**
  * Offsets have 64 bits.
  *
- * @typedef {{ index: number, shard: number, answers: boolean, start: bigint, end: bigint, bytes: number }} Partition
+ * @typedef {{ index: number, shard: number, answers: boolean, start: bigint, stable: bigint, end: bigint, bytes: number }} Partition
  */
 
 /**
@@ -104,34 +105,53 @@ export class Topic {
   }
 
   /**
-   * The last records of a partition, the newest first.
+   * The last committed records of a partition, the newest first. Offsets have gaps of any size, and pages can
+   * only be read forwards. So this steps back ever further, and bisects what lies between a page and the records found.
    *
    * @param {Partition} partition
    */
-  async #readNewest({ index, start, end }) {
-    const place = [index, start, end].join();
+  async #readNewest({ index, start, stable }) {
+    const place = [index, start, stable].join();
     if (place === this.known.place) return this.known.records;
-    const first = end - BigInt(NEWEST) > start ? end - BigInt(NEWEST) : start;
     /** @type {TopicRecord[]} */
     let records = [];
-    let next = first;
-    let isWhole = true;
-    for (let reads = 1; next < end && reads <= MAX_READS; reads += 1) {
-      // Of large records, the last request skips to the newest.
-      if (reads === MAX_READS) next = end - 1n;
-      const answer = await this.api.call("topic/read", { name: this.name, from: [{ partition: index, offset: String(next) }] });
-      /** @type {TopicRecord[]} */
-      const read = (answer.records ?? []).slice(0, NEWEST).map(toRecord);
-      records = [...records, ...read.filter(({ offset }) => offset < end)];
-      const last = read.at(-1);
-      const after = last ? last.offset + 1n : BigInt(answer.gap_ends?.[0]?.offset ?? next);
+    /** The pages that do not reach `end` yet. @type {{ from: bigint, next: bigint, found: TopicRecord[] }[]} */
+    const pages = [];
+    let end = stable;
+    let step = BigInt(NEWEST);
+    const bytes = () => records.reduce((sum, { key, value }) => sum + (key?.length ?? 0) + (value?.length ?? 0), 0);
+    for (let reads = 0; start < end && records.length < NEWEST && bytes() < MAX_BYTES && reads < MAX_READS; reads += 1) {
+      const earlier = pages.at(-1);
+      const back = end - step > start ? end - step : start;
+      const page = await this.#readPage(index, earlier ? (earlier.next + end) / 2n : back, end);
       // The member's replica may not have the newest records yet.
-      isWhole = after > next;
-      if (!isWhole) break;
-      next = after;
+      if (page.next <= page.from) return this.known.place.startsWith(`${index},`) ? this.known.records : records;
+      step *= 16n;
+      pages.push(page);
+      for (let last = pages.at(-1); last && last.next >= end; last = pages.at(-1)) {
+        records = [...records, ...last.found.toReversed()].slice(0, NEWEST);
+        end = last.from;
+        pages.pop();
+      }
     }
-    this.known = { place: isWhole ? place : "", records: records.reverse() };
+    this.known = { place, records };
     return records;
+  }
+
+  /**
+   * Returns the last records before `end` of one answer, which has about a megabyte, and the offset of the next.
+   *
+   * @param {number} partition
+   * @param {bigint} from
+   * @param {bigint} end
+   */
+  async #readPage(partition, from, end) {
+    const answer = await this.api.call("topic/read", { name: this.name, from: [{ partition, offset: String(from) }] });
+    /** @type {Answer[]} */
+    const all = answer.records ?? [];
+    const last = all.at(-1);
+    const next = last ? BigInt(last.offset ?? 0) + 1n : BigInt(answer.gap_ends?.[0]?.offset ?? from);
+    return { from, next, found: all.filter(({ offset = 0 }) => BigInt(offset) < end).slice(-NEWEST).map(toRecord) };
   }
 }
 
@@ -184,8 +204,8 @@ function toGroup({ name = "", state = "", members = 0, offsets: listed = [] }) {
  * @param {number} index
  * @returns {Partition}
  */
-function toPartition({ shard = 0, answers = false, start_offset: start = 0, end_offset: end = 0, bytes = 0 }, index) {
-  return { index, shard, answers, start: BigInt(start), end: BigInt(end), bytes: Number(bytes) };
+function toPartition({ shard = 0, answers = false, start_offset: start = 0, stable_offset: stable = 0, end_offset: end = 0, bytes = 0 }, index) {
+  return { index, shard, answers, start: BigInt(start), stable: BigInt(stable), end: BigInt(end), bytes: Number(bytes) };
 }
 
 /**

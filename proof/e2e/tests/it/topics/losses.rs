@@ -47,6 +47,32 @@ fn a_consumer_that_was_ahead_of_a_backup_skips_nothing_after_each_restore() {
     }
 }
 
+#[test]
+fn the_last_records_are_found_across_gaps_markers_and_pages() {
+    let cluster = &start(1);
+    let kafka = &mut client(cluster, &[0]);
+    kafka.create_topic("t", 1, &[]);
+    let mut values = Vec::from_iter((0..6).map(|number| number.to_string().repeat(400_000)));
+    values.iter().for_each(|value| _ = produce(kafka, 0, value));
+    let folder = cluster.home().join("backups");
+    ok(cluster, 0, &format!("backup {}", folder.display()));
+    ok(cluster, 0, "topic delete t");
+    ok(cluster, 0, &format!("restore {} --only topic/t", folder.display()));
+    let check = |values: &[String], count: usize| {
+        let read = ok(cluster, 0, &format!("topic read t --last {count}"));
+        let expected = &values[values.len().saturating_sub(count)..];
+        assert!(read.lines().eq(expected), "--last {count} gives {} records", read.lines().count());
+    };
+    let mut writer = Writer::new(kafka, "id");
+    assert_eq!(send(&writer, kafka, 0, "committed"), Code::NONE);
+    check(&values, 1);
+    assert_eq!(writer.end(kafka, true), Code::NONE);
+    values.push("committed".into());
+    assert_eq!(send(&writer, kafka, 0, "aborted"), Code::NONE);
+    assert_eq!(writer.end(kafka, false), Code::NONE);
+    [0, 1, 2, 5, 100].into_iter().for_each(|count| check(&values, count));
+}
+
 /// KafkaJS advances only by the records that it gets.
 #[test]
 fn the_smallest_fetch_before_a_gap_returns_a_record_whose_offset_is_exact_in_javascript() {

@@ -139,6 +139,15 @@ impl Call<'_> {
         let topic = self.topic(Right::Consume, &request.name).await?;
         let positions = resolve(&topic, &request.from)?;
         let mut batches = self.fetch(&positions).await?;
+        // An open transaction begins right after a gap. Among several partitions, one can also be empty
+        // because the others have used up the limit.
+        if let ([_], [(read, Fetched { bounds, batches, .. })]) = (&positions[..], &batches[..])
+            && batches.is_empty()
+            && read.offset < bounds.stable_offset
+        {
+            let end = pb::TopicPosition { partition: read.partition.index, offset: bounds.stable_offset };
+            return Ok(pb::TopicReadResponse { records: Vec::new(), gap_ends: vec![end] });
+        }
         if is_empty(&batches) && request.wait_ms > 0 {
             let end = |(&(shard, (id, _)), (_, it)): (&Position, &(Read, Fetched))| {
                 (shard, (id, it.bounds.end_offset))

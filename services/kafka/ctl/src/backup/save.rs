@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Mutex;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
@@ -17,12 +18,19 @@ use quorate_backup::pool::Name;
 use quorate_backup::session::{has_code, in_parallel, locked};
 use quorate_backup::{Location, NO_MAJORITY, Result, Run, sealed};
 use quorate_cli::{counted, hex, incomplete};
+use quorate_client::ClientError;
 use tonic::Code;
 
 use super::TopicBackup;
 
 /// The pages of committed offsets, keyed by (topic id, shard number).
 pub(super) type Offsets = BTreeMap<(Bytes, u32), Vec<Vec<pb::SavedOffset>>>;
+
+/// The default of `delete.retention.ms`.
+const TOMBSTONE_RETENTION_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// How often a compacted partition is read before its backup fails.
+const MAX_PASSES: usize = 10;
 
 /// One attempt to save a topic.
 struct Attempt<'a> {
@@ -118,6 +126,35 @@ fn all_offsets(
     Ok(all)
 }
 
+/// Reads a compacted partition so that it lacks no tombstone of a record that it has. Compaction can remove
+/// one during a pass that takes longer than `retention`. Such a pass counts only if the next finds the same
+/// segments. Later passes are quicker, because the pool has most segments by then.
+fn with_all_tombstones(
+    retention: Duration,
+    mut pass: impl FnMut() -> Result<Vec<pb::SavedItem>>,
+) -> Result<Vec<pb::SavedItem>> {
+    let is_segment = |item: &pb::SavedItem| item.contents.iter().any(|it| !it.blob.is_empty());
+    let mut earlier: Option<Vec<pb::SavedItem>> = None;
+    for _ in 0..MAX_PASSES {
+        // Unlike `Instant`, this clock also counts a suspension of the machine.
+        let began = SystemTime::now();
+        let items = pass()?;
+        if began.elapsed().is_ok_and(|elapsed| elapsed < retention) {
+            return Ok(items);
+        }
+        if let Some(earlier) = earlier {
+            let count = earlier.iter().rposition(is_segment).map_or(0, |last| last + 1);
+            if items.starts_with(&earlier[..count]) {
+                return Ok(earlier);
+            }
+        }
+        earlier = Some(items);
+    }
+    Err(ClientError::Input(
+        "compaction may remove tombstones before they are read: raise its delete.retention.ms".into(),
+    ))
+}
+
 impl Attempt<'_> {
     fn save(self, lost_shards: &BTreeSet<u32>) -> Result<pb::BackupEntry> {
         let group_shards = self.state.catalog().shards;
@@ -172,14 +209,35 @@ impl Attempt<'_> {
         pages.into_iter().try_for_each(|offsets| self.write(pb::SavedItem { offsets, ..Default::default() }))
     }
 
-    /// Saves a partition at least up to its current end offset. For a compacted topic, that goal is updated
+    fn partition(&self, partition: u32, shard: u32) -> Result<()> {
+        let setting = |name: &str| self.topic.settings.iter().find(|it| it.name == name).map(|it| &it.value);
+        if !setting("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+            return self.ranges(partition, shard, false, |item| self.write(item));
+        }
+        let retention_ms = setting("delete.retention.ms").and_then(|ms| ms.trim().parse().ok());
+        let retention = Duration::from_millis(retention_ms.unwrap_or(TOMBSTONE_RETENTION_MS));
+        let items = with_all_tombstones(retention, || {
+            let mut items = Vec::new();
+            self.ranges(partition, shard, true, |item| {
+                items.push(item);
+                Ok(())
+            })?;
+            Ok(items)
+        })?;
+        items.into_iter().try_for_each(|item| self.write(item))
+    }
+
+    /// Copies a partition at least up to its current end offset. For a compacted topic, that goal is updated
     /// whenever a segment is read. Compaction may have dropped records from the segment, and the backup must
     /// then include the newer records that supersede them.
-    fn partition(&self, partition: u32, shard: u32) -> Result<()> {
+    fn ranges(
+        &self,
+        partition: u32,
+        shard: u32,
+        is_compacted: bool,
+        mut visit: impl FnMut(pb::SavedItem) -> Result<()>,
+    ) -> Result<()> {
         let mut request = pb::RangeSaveRequest { topic_id: self.topic.id.clone(), partition, offset: 0 };
-        let compacts =
-            |it: &pb::SavedTopicSetting| it.name == "cleanup.policy" && it.value.contains("compact");
-        let is_compacted = self.topic.settings.iter().any(compacts);
         let mut goal = None;
         while goal.is_none_or(|goal| request.offset < goal) {
             let pb::RangeSaveResponse { range, content, partition_end } = self.run.session.call(&request)?;
@@ -208,7 +266,7 @@ impl Attempt<'_> {
                 }
                 Err(error) => return Err(error),
             }
-            self.write(item)?;
+            visit(item)?;
             request.offset = range.end_offset;
         }
         Ok(())
@@ -238,6 +296,22 @@ impl Attempt<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slow_pass_over_a_compacted_partition_counts_only_if_its_segments_have_stayed() {
+        let segment = |blob: u8| pb::SavedItem {
+            contents: vec![pb::SavedContent { blob: vec![blob].into(), ..Default::default() }],
+            ..Default::default()
+        };
+        let saved = |retention, passes: &[[u8; 2]]| {
+            let mut passes = passes.iter().cycle();
+            with_all_tombstones(retention, || Ok(passes.next().expect("a cycle").map(segment).into())).ok()
+        };
+        let compacted_once = [[1, 4], [3, 4], [3, 4]];
+        assert_eq!(saved(Duration::MAX, &compacted_once), Some([1, 4].map(segment).into()));
+        assert_eq!(saved(Duration::ZERO, &compacted_once), Some([3, 4].map(segment).into()));
+        assert_eq!(saved(Duration::ZERO, &[[1, 2], [3, 4]]), None);
+    }
 
     #[test]
     fn no_offsets_are_kept_unless_all_were_read() {
