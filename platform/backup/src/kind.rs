@@ -66,6 +66,18 @@ pub trait Kind: Send + Sync {
         Ok(())
     }
 
+    /// Returns what the restored `applications` may own besides the run's groups, whose `files` are given.
+    /// Each is an application with a `KIND/NAME`. It is called before anything is restored.
+    fn further_parts(
+        &self,
+        _session: &Session,
+        _applications: &[&str],
+        _files: &[(Group<'_>, Location)],
+        _may_adopt: bool,
+    ) -> Result<Vec<(String, String)>> {
+        Ok(Vec::new())
+    }
+
     /// Returns true for a group that the cluster itself uses.
     fn is_internal(&self, name: &str) -> bool {
         name.starts_with('.')

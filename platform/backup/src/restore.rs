@@ -51,6 +51,9 @@ pub struct Restore {
     /// Skip and report object versions and records whose backup files are damaged or missing
     #[arg(long)]
     skip_damaged: bool,
+    /// Let a restored application own the consumer groups that have its names already
+    #[arg(long)]
+    adopt: bool,
 }
 
 /// The restore of one keyspace, bucket, topic, cache or virtual host.
@@ -75,7 +78,7 @@ pub struct Task<'a> {
 impl Restore {
     /// Returns the command `quorate restore DIR`, with these values of `--only` and `--as`.
     pub fn latest(dir: PathBuf, only: Vec<String>, new_name: Option<String>) -> Restore {
-        Restore { dir, run: "latest".into(), only, new_name, skip_damaged: false }
+        Restore { dir, run: "latest".into(), only, new_name, skip_damaged: false, adopt: false }
     }
 
     pub async fn run(self, context: &Context, kinds: Kinds) -> Result<()> {
@@ -95,8 +98,9 @@ impl Restore {
         let mut restored = Vec::new();
         let mut failed = Vec::new();
         let is_whole = only.is_empty() && manifest.only.is_empty();
+        let parts = applications::parts(session, &manifest, &entries, &folder.run_dir(&run), self.adopt)?;
         if !is_whole {
-            applications::check(session, &manifest, &entries)?;
+            applications::check(session, &manifest, &parts)?;
         }
         restore_revocations(session, &manifest)?;
         for (&(group, entry), number) in entries.iter().zip(1..) {
@@ -136,7 +140,7 @@ impl Restore {
                 }
             }
         }
-        let applications = applications::restore(session, &manifest, &entries, &mut failed)?;
+        let applications = applications::restore(session, &manifest, &entries, &parts, &mut failed)?;
         report(session, &run, &restored, applications, &failed)
     }
 
@@ -212,9 +216,7 @@ fn restore_revocations(session: &Session, manifest: &pb::BackupManifest) -> Resu
     if restored.is_empty() {
         return Ok(());
     }
-    let late = session.call(&pb::CertificateRevokeRequest { restored, ..Default::default() })?.unconfirmed;
-    let refusal = || format!("{} must run, to learn which certificates are revoked", late.join(", "));
-    late.is_empty().then_some(()).ok_or_else(|| ClientError::Input(refusal()))
+    session.call(&pb::CertificateRevokeRequest { restored, ..Default::default() }).map(drop)
 }
 
 /// Fails unless the cluster has authentication on.

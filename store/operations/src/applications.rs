@@ -332,13 +332,12 @@ impl pb::applications_server::Applications for Applications {
         let mut saved = messages::restore(request.saved.unwrap_or_default(), new_id())?;
         caller.confirm_read().await?;
         let from_trash = take_rights_from_trash(caller.cluster(), &mut saved, &predecessors)?;
-        let remedy = "delete that first, or restore only the parts";
+        let remedy = "delete that first, or restore only the parts; --adopt allows consumer groups";
         let existed = check_new(
             caller.cluster(),
             caller.gate().registry(),
             &saved,
-            // The offsets of its consumer groups come back with the topics, also those of others.
-            |it| request.parts.contains(it) || it.starts_with("group/"),
+            |it| request.parts.contains(it),
             remedy,
         )
         .await?;

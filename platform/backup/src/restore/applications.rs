@@ -7,10 +7,10 @@ use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
 use quorate_kv::application::PORTS;
 
-use crate::Result;
 use crate::kind::Group;
 use crate::select::application_name;
 use crate::session::Session;
+use crate::{Location, Result};
 
 type Entries<'a> = [(Group<'a>, &'a pb::BackupEntry)];
 
@@ -22,21 +22,42 @@ pub fn is_owned(manifest: &pb::BackupManifest, group: Group<'_>) -> bool {
     manifest.applications.iter().any(|saved| owns(saved, group))
 }
 
+/// Returns each application with each `KIND/NAME` that it may own. `run` is the run's folder.
+pub fn parts(
+    session: &Session,
+    manifest: &pb::BackupManifest,
+    entries: &Entries<'_>,
+    run: &Location,
+    may_adopt: bool,
+) -> Result<Vec<(String, String)>> {
+    let names = Vec::from_iter(manifest.applications.iter().map(application_name));
+    let files = Vec::from_iter(entries.iter().map(|(group, _)| (*group, group.file(run))));
+    let mut parts = Vec::new();
+    for name in &names {
+        let owned = entries.iter().filter(|(group, _)| group.kind.is_owned_by(name, group.name));
+        parts.extend(owned.map(|(group, _)| ((*name).into(), format!("{}/{}", group.noun(), group.name))));
+    }
+    for kind in session.kinds.iter().filter(|_| !names.is_empty()) {
+        parts.extend(kind.further_parts(session, &names, &files, may_adopt)?);
+    }
+    Ok(parts)
+}
+
 fn call(
     session: &Session,
     saved: &pb::SavedApplication,
-    entries: &Entries<'_>,
+    parts: &[(String, String)],
     dry_run: bool,
 ) -> Result<pb::ApplicationRestoreResponse> {
-    let owned = entries.iter().filter(|(group, _)| owns(saved, *group));
-    let parts = owned.map(|(group, _)| format!("{}/{}", group.noun(), group.name)).collect();
+    let owned = parts.iter().filter(|(owner, _)| owner == application_name(saved));
+    let parts = owned.map(|(_, part)| part.clone()).collect();
     session.call(&pb::ApplicationRestoreRequest { saved: Some(saved.clone()), parts, dry_run })
 }
 
 /// Fails if an application exists or would be refused, before any of its data is restored.
-pub fn check(session: &Session, manifest: &pb::BackupManifest, entries: &Entries<'_>) -> Result<()> {
+pub fn check(session: &Session, manifest: &pb::BackupManifest, parts: &[(String, String)]) -> Result<()> {
     for saved in &manifest.applications {
-        if call(session, saved, entries, true)?.existed {
+        if call(session, saved, parts, true)?.existed {
             let name = application_name(saved);
             return Err(ClientError::Input(format!(
                 "the application {name} exists, so nothing is restored: leave it out of --only, name single \
@@ -52,6 +73,7 @@ pub fn restore(
     session: &Session,
     manifest: &pb::BackupManifest,
     entries: &Entries<'_>,
+    parts: &[(String, String)],
     failed: &mut Vec<String>,
 ) -> Result<Vec<String>> {
     let mut restored = Vec::new();
@@ -62,7 +84,7 @@ pub fn restore(
             Some((group, _)) => Err(ClientError::Input(format!(
                 "it waits for {group}; if it is missing, `quorate app create --adopt` makes it anew"
             ))),
-            None => call(session, saved, entries, false),
+            None => call(session, saved, parts, false),
         };
         match result {
             Ok(pb::ApplicationRestoreResponse { existed, from_trash }) => {

@@ -115,3 +115,28 @@ fn the_backup_of_an_application_has_its_offsets_in_the_topics_of_others() {
     replace();
     assert_eq!(committed(&billing), -1);
 }
+
+#[test]
+fn a_restore_adopts_the_group_of_another_client_only_on_request() {
+    let (machine, shop) = start();
+    let billing = create_billing(&machine);
+    commit(&billing, GROUP);
+    let folder = machine.path("backups");
+    machine.ok(&format!("backup {folder} --only app/billing"));
+    let delete = || ["app delete billing", "trash empty --all"].map(|line| machine.ok(line));
+    let restore = format!("restore {folder} --only app/billing");
+    delete();
+    machine.ok("app grant shop write group/billing*");
+    for group in ["billing.other", GROUP] {
+        call(&shop, 8, &commitment(group, TOPIC, 0, 0), |it| it.topics[0].partitions[0].error);
+        assert_fails(machine.run(&restore), &format!("would own group/{group}:"));
+        machine.ok(&format!("topic groups --delete {group}"));
+    }
+    // This is what an interrupted restore leaves.
+    commit(&shop, GROUP);
+    machine.ok(&restore);
+    delete();
+    commit(&shop, "billing.other");
+    machine.ok(&format!("{restore} --adopt"));
+    assert_eq!(committed(&billing), 1);
+}

@@ -5,6 +5,8 @@
 //! Each item has a [`pb::SavedTopic`] as its record. That has either the id of the topic that the item's key
 //! names, or settings.
 
+use std::collections::BTreeMap;
+
 use prost::Message;
 use quorate_api::proto::etcdserverpb::StatusRequest;
 use quorate_api::proto::quorate as pb;
@@ -19,11 +21,41 @@ use super::TopicBackup;
 /// Below this level a cluster can go back to release 0.5, which restores no run with such a file.
 const LEVEL: u32 = 8;
 
+/// How often a restore asks for the cluster's consumer groups while a shard does not answer.
+const LISTINGS: usize = 5;
+
+/// The saved offsets of one consumer group, by topic and partition.
+type Offsets = BTreeMap<(String, u32), i64>;
+
 /// It must follow the given kind in the table: it saves the offsets that were read before any records.
 pub struct GroupBackup(pub TopicBackup);
 
 fn owner_of(name: &str) -> &str {
     name.trim_end_matches('*')
+}
+
+/// Returns the cluster's consumer groups, or `None` if a shard does not answer.
+fn present_groups(session: &Session) -> Result<Option<Vec<pb::ConsumerGroup>>> {
+    let mut groups = Vec::new();
+    let mut position = Some(String::new());
+    while let Some(after) = position {
+        let page = match session.call(&pb::ConsumerGroupListRequest { topic: String::new(), after }) {
+            Ok(page) if page.silent_shards.is_empty() => page,
+            Err(error @ ClientError::Unreachable(_)) => return Err(error),
+            _ => return Ok(None),
+        };
+        groups.extend(page.groups);
+        position = Some(page.next).filter(|next| !next.is_empty());
+    }
+    Ok(Some(groups))
+}
+
+/// Returns true if a group has only offsets that a restore has set, or has lowered to its partition's end.
+fn is_restored(group: &pb::ConsumerGroup, saved: &Offsets) -> bool {
+    group.offsets.iter().all(|it| {
+        let saved = saved.get(&(it.topic.clone(), it.partition));
+        saved.is_some_and(|&saved| it.offset == saved || it.offset == saved.min(it.end_offset))
+    })
 }
 
 impl GroupBackup {
@@ -70,6 +102,49 @@ impl Kind for GroupBackup {
 
     fn is_owned_by(&self, application: &str, name: &str) -> bool {
         owner_of(name) == application
+    }
+
+    /// An application may own the groups that have offsets in the run. Such a group can exist already, after
+    /// an interrupted restore or that of another's topic. If it has other offsets, another client uses it.
+    fn further_parts(
+        &self,
+        session: &Session,
+        applications: &[&str],
+        files: &[(Group<'_>, Location)],
+        may_adopt: bool,
+    ) -> Result<Vec<(String, String)>> {
+        let owner = |name: &str| applications.iter().find(|it| self.0.is_owned_by(it, name));
+        let mut groups: BTreeMap<String, Offsets> = BTreeMap::new();
+        for (group, file) in files {
+            let is_topic = self.0.is_kind_of(group.saved);
+            if is_topic || self.is_kind_of(group.saved) {
+                // The restore of the file reports its damage.
+                _ = sealed::for_each_item(file, |item| {
+                    let topic = if is_topic { group.name } else { &item.key };
+                    for it in item.offsets.into_iter().filter(|it| owner(&it.group).is_some()) {
+                        groups.entry(it.group).or_default().insert((topic.into(), it.partition), it.offset);
+                    }
+                    Ok(())
+                });
+            }
+        }
+        if groups.is_empty() && !may_adopt {
+            return Ok(Vec::new());
+        }
+        let Some(present) = (0..LISTINGS).find_map(|_| present_groups(session).transpose()).transpose()?
+        else {
+            session.warn("the consumer groups cannot be listed, so no application that has one is restored");
+            return Ok(Vec::new());
+        };
+        for group in present {
+            if may_adopt {
+                groups.entry(group.name).or_default();
+            } else if groups.get(&group.name).is_some_and(|saved| !is_restored(&group, saved)) {
+                groups.remove(&group.name);
+            }
+        }
+        let part = |name: String| Some((String::from(*owner(&name)?), format!("{}/{name}", self.noun())));
+        Ok(groups.into_keys().filter_map(part).collect())
     }
 
     fn list(&self, session: &Session) -> Result<Vec<pb::BackupEntry>> {
