@@ -65,7 +65,7 @@ enum Action {
     /// Delete a queue, permanently
     Delete {
         name: String,
-        /// Also if it has ready messages or consumers
+        /// Also if it has messages or consumers
         #[arg(long)]
         force: bool,
     },

@@ -67,8 +67,8 @@ export class OneQueue {
  * @param {string} host
  * @param {Queue} queue as the user saw it
  */
-export function deleteQueue(api, host, { name, ready, consumers }) {
-  return api.change("queue/delete", { virtual_host: host, name, force: ready > 0 || consumers > 0 });
+export function deleteQueue(api, host, { name, ready, unacknowledged, consumers }) {
+  return api.change("queue/delete", { virtual_host: host, name, force: ready + unacknowledged + consumers > 0 });
 }
 
 /**

@@ -96,9 +96,9 @@ fn queues_are_changed(cluster: &Cluster, at: usize, client: &mut Amqp) {
     assert_eq!(run("move dead retried")["messages"], 2);
     refuses("move retried absent", "absent");
     assert_holds(client, "retried", &["first", "second", "third"]);
-    for queue in ["dead", "retried"] {
-        run(&format!("delete {queue}"));
-    }
+    run("delete dead");
+    refuses("delete retried", "3 unacknowledged");
+    run("delete retried --force");
 
     refuses("publish absent text", "no queue");
     refuses("publish work text --exchange absent", "no exchange 'absent'");

@@ -79,6 +79,23 @@ fn a_pause_is_no_disuse() {
 }
 
 #[test]
+fn a_letter_of_the_implied_delivery_limit_waits_for_a_queue() {
+    for (arguments, expected) in [(&[QUORUM][..], 1), (&[QUORUM, ("x-delivery-limit", I32(20))], 0)] {
+        let (mut cluster, client) = Cluster::with_queues([declare_with_dead_letters("q", "dead", arguments)]);
+        cluster.publish(client, "q", ["m"]);
+        for tag in 1..=21 {
+            cluster.call(client, get("q"));
+            cluster.call(client, reject(tag, true));
+        }
+        cluster.run_for(2);
+        cluster.call(client, declare("dead"));
+        cluster.run_for(20);
+        assert_eq!(["q", "dead"].map(|it| cluster.depth(client, it)), [0, expected]);
+        cluster.check_replicas();
+    }
+}
+
+#[test]
 fn the_implied_delivery_limit_only_makes_dead_letters() {
     let exempt = [QUORUM, ("x-implied-delivery-limit", I32(-1))];
     for (is_upgraded, expected) in [(false, [0, 0, 0, 2]), (true, [1, 0, 1, 1])] {

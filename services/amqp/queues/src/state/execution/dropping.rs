@@ -137,9 +137,16 @@ impl Execution<'_> {
     ) {
         let content = &mut *self.content;
         let record = content.topology.queues.get(queue);
-        let Some((record, route)) = record.and_then(|it| Some((it, it.rules.dead_letters.clone()?))) else {
+        let Some((record, mut route)) = record.and_then(|it| Some((it, it.rules.dead_letters.clone()?)))
+        else {
             return content.counters.count_dropped(reason, 1);
         };
+        // A limit that nobody has asked for must not cost the message.
+        if reason == DropReason::DeliveryLimit && content.has_safeguards() {
+            let defaults = content.topology.defaults_for(&record.name);
+            let is_given = |name| record.arguments.get(name).or(defaults.get(name)).is_some();
+            route.is_at_least_once |= !is_given("x-delivery-limit") && !is_given("x-dead-letter-strategy");
+        }
         let queue_name = record.name.clone();
         let letter = Letter {
             message,
