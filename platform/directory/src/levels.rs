@@ -194,6 +194,9 @@ pub const QUEUE_SAFEGUARDS: u32 = 8;
 /// An upload in parts that began without encryption can get encrypted parts.
 pub const MIXED_UPLOADS: u32 = 8;
 
+/// A bucket remembers each client token for at least an hour.
+pub const TIMED_RECEIPTS: u32 = 8;
+
 /// Every member names its disk in its hello.
 pub const DISK_IDENTITIES: u32 = 8;
 

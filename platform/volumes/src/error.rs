@@ -36,8 +36,8 @@ pub enum Error {
     Unconfirmed,
     /// A response has a variant that does not match its request.
     UnexpectedResponse,
-    /// A member cannot tell whether it has a block, until it has rebuilt a page of its index, or can read
-    /// its disks again.
+    /// A member cannot tell whether it has a block, until it has rebuilt a page of its index, can read its
+    /// disks again, or answers again.
     IndexDamaged,
 }
 
@@ -69,8 +69,8 @@ impl fmt::Display for Error {
             }
             Error::UnexpectedResponse => "a member's response does not match the request",
             Error::IndexDamaged => {
-                "a member is rebuilding its index of blocks, or cannot read a disk: see `quorate files \
-                 status`, and try again in a few minutes"
+                "a member is rebuilding its index of blocks, cannot read a disk, or does not answer: see \
+                 `quorate files status`, and try again in a few minutes"
             }
         })
     }

@@ -57,14 +57,15 @@ pub(crate) struct Mirror {
     /// work only once, and `,registry=NAME` names the registry for containerd, if it is not the URL's host
     #[arg(long, group = "ports", value_name = "[ADDRESS:]PORT=URL")]
     origin: Vec<OriginPort>,
-    /// Serve PUT and GET by name on this port, for ccache, sccache, Bazel and Gradle
+    /// Serve PUT and GET by name on this port, for ccache, sccache, Bazel and Gradle. Every client of the
+    /// port can read and replace all values. It is on 127.0.0.1 unless an address is given
     #[arg(long, group = "ports", value_name = "[ADDRESS:]PORT[,read-only]")]
     store: Option<StorePort>,
     /// Some machines of the ring, separated by commas. The list may include this one, and a name may have
     /// many addresses [default port: 2370]
     #[arg(long, value_delimiter = ',', value_name = "HOST[:PORT],…", value_parser = Settings::parse_seed)]
     join: Vec<String>,
-    /// File with the ring's secret, of at least 32 bytes. Required for a ring, unless it is on loopback
+    /// File with the ring's secret, of at least 32 bytes. Required for a ring
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
     /// Where the other machines reach this one, by UDP and TCP [default: the address that leads to --join,

@@ -537,9 +537,6 @@ pub struct CertificateRevokeRequest {
 pub struct CertificateRevokeResponse {
     #[prost(message, repeated, tag = "1")]
     pub revoked: ::prost::alloc::vec::Vec<RevokedCertificate>,
-    /// The names of the members that have not confirmed that the connections are closed.
-    #[prost(string, repeated, tag = "2")]
-    pub unconfirmed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateReinstateRequest {
@@ -547,11 +544,8 @@ pub struct CertificateReinstateRequest {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CertificateReinstateResponse {
-    #[prost(string, repeated, tag = "1")]
-    pub unconfirmed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateReinstateResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthorityStatusRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1565,6 +1559,9 @@ pub struct BucketLossesRequest {
     /// The member whose replica is read as it is, for a bucket without a majority; 0 for a linearizable read.
     #[prost(uint64, tag = "3")]
     pub replica: u64,
+    /// Members whose blocks count as lost. The call fails if another member may have a block that is not found.
+    #[prost(uint64, repeated, tag = "4")]
+    pub given_up: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BucketLossesResponse {
@@ -3788,7 +3785,7 @@ pub mod enrollment_server {
         async fn join_token_list(&self, request: Request<JoinTokenListRequest>) -> RpcResult<JoinTokenListResponse>;
         async fn join_token_revoke(&self, request: Request<JoinTokenRevokeRequest>) -> RpcResult<JoinTokenRevokeResponse>;
         async fn certificate_list(&self, request: Request<CertificateListRequest>) -> RpcResult<CertificateListResponse>;
-        /// Refuses a key on all client ports, and closes its connections. It can be repeated.
+        /// Refuses a key on all ports, and closes its connections. It can be repeated.
         async fn certificate_revoke(&self, request: Request<CertificateRevokeRequest>) -> RpcResult<CertificateRevokeResponse>;
         async fn certificate_reinstate(&self, request: Request<CertificateReinstateRequest>) -> RpcResult<CertificateReinstateResponse>;
         async fn authority_status(&self, request: Request<AuthorityStatusRequest>) -> RpcResult<AuthorityStatusResponse>;
@@ -3994,7 +3991,7 @@ pub mod backups_server {
         type BlobRestoreStream: ResponseStream<BlobRestoreResponse>;
         /// Answers once, when all bytes of the blob are committed.
         async fn blob_restore(&self, request: Request<Streaming<BlobRestoreRequest>>) -> RpcResult<Self::BlobRestoreStream>;
-        /// Scans the next page of a bucket's records for objects whose bytes no running member has.
+        /// Scans the next page of a bucket's records for objects whose bytes no member has.
         async fn bucket_losses(&self, request: Request<BucketLossesRequest>) -> RpcResult<BucketLossesResponse>;
         /// Lists all topics. The calls that save topics read linearizably, and never create the shards.
         async fn topics_plan(&self, request: Request<TopicsPlanRequest>) -> RpcResult<TopicsPlanResponse>;
@@ -4373,7 +4370,7 @@ pub mod streams_server {
         async fn topic_read(&self, request: Request<TopicReadRequest>) -> RpcResult<TopicReadResponse>;
         /// Appends records to one partition: all of them, or none.
         async fn topic_write(&self, request: Request<TopicWriteRequest>) -> RpcResult<TopicWriteResponse>;
-        /// Finds the records whose blocks no running member has.
+        /// Finds the records whose blocks no member has.
         async fn topic_losses(&self, request: Request<TopicLossesRequest>) -> RpcResult<TopicLossesResponse>;
         /// Lists the consumer groups that the caller may use, ordered by name.
         async fn consumer_group_list(&self, request: Request<ConsumerGroupListRequest>) -> RpcResult<ConsumerGroupListResponse>;

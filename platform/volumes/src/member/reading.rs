@@ -64,6 +64,8 @@ pub(super) struct Experience {
     pub code: Option<Code>,
     /// A member could not tell whether it has a piece.
     pub has_met_damaged_index: bool,
+    /// Members that may have a piece which was not found: they were down, or a read there has failed.
+    pub undecided: BTreeSet<u64>,
 }
 
 impl Experience {
@@ -167,10 +169,12 @@ impl Volumes {
     ) -> Option<Bytes> {
         match if is_last_pass { call.await } else { self.unless_suspected(member, call).await } {
             Ok(Response::Data(data)) => return Some(data),
+            Err(Error::NotHere | Error::Damaged) => return None,
             Err(Error::OutcomeUnknown) => _ = seen.silent.insert(member),
             Err(Error::IndexDamaged) => seen.has_met_damaged_index = true,
             _ => {}
         }
+        seen.undecided.insert(member);
         None
     }
 
@@ -342,6 +346,8 @@ impl Volumes {
                 forms.push(Form { entry: Default::default(), coded: None });
             }
             for form in forms {
+                seen.undecided
+                    .extend(self.host.members().iter().map(|it| it.id).filter(|id| !self.is_up(*id)));
                 let data = match form.coded {
                     Some(_) => self.read_stripe(&form, section, seen, is_last_pass).await,
                     None => self.read_copy(has_forms.then_some(&form), section, seen, is_last_pass).await,

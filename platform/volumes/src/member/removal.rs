@@ -197,11 +197,15 @@ impl Volumes {
             && self.count_without_copy(member).await == Some(0)
     }
 
+    /// Returns true if a member may ever have been given blocks.
+    pub(super) fn has_served(&self, member: u64) -> bool {
+        self.host.members().get(member).is_some_and(|it| !it.is_learner && !it.name.is_empty())
+    }
+
     /// Returns the plain volumes of whose blocks a member may have pieces, in ascending order.
     fn possibly_held_by(&self, member: u64) -> Vec<u32> {
         let directory = self.host.directory();
-        let has_served =
-            self.host.members().get(member).is_some_and(|it| !it.is_learner && !it.name.is_empty());
+        let has_served = self.has_served(member);
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
         let held = Vec::from_iter(volumes.filter(|it| has_served || it.is_held_by(member)).map(|it| it.id));
         sources_of(&directory, &held)

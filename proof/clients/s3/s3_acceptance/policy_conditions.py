@@ -72,7 +72,10 @@ def each_key_has_its_own_folder(it: Setting) -> None:
 def conditions_see_the_circumstances(it: Setting) -> None:
     it.put("a")
     headers = {"referer": "https://example.org/a", "user-agent": "tool"}
-    headers |= {"x-forwarded-for": "192.0.2.1", "x-forwarded-proto": "https"}
+    headers |= {"x-forwarded-proto": "https"}
+    for network in ["127.0.0.0/8", "192.0.2.0/24"]:
+        set_rules(it, rule("Allow", "GetObject", "/*", IpAddress={"aws:SourceIp": network}))
+        same(it.unsigned("GET", f"/{it.bucket}/a", b"", {"x-forwarded-for": "192.0.2.1"}).status, 403)
     for operator, name, holding, failing in [
         ("IpAddress", "aws:SourceIp", "127.0.0.0/8", "192.0.2.0/24"),
         ("Bool", "aws:SecureTransport", False, "true"),

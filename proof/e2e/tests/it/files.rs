@@ -33,3 +33,4 @@ mod settings;
 pub mod space;
 pub mod store;
 mod texts;
+mod withdrawal;

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use quorate_harness::process::output;
-use quorate_harness::s3::{Client, List};
+use quorate_harness::s3::{Client, List, Request};
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -105,6 +105,31 @@ fn a_key_has_its_rights_and_its_secret_is_shown_once() {
     assert_eq!(files(&cluster, "key delete reader"), format!("Key {id} deleted\n"));
     fails(&cluster, "key delete reader", "there is no key reader");
     assert_eq!(s3.get("data", "k0").expect_err("the key is gone").status(), Some(403));
+}
+
+#[test]
+fn no_member_accepts_a_key_once_it_is_deleted() {
+    let cluster = filled(2, 1);
+    let mut other = cluster.s3(1);
+    other.get("data", "k0").expect("the member has the key in its cache now");
+    let token = format!("Authorization: {}\r\n", quorate_harness::cluster::ADMIN_TOKEN);
+    let body = json!({ "id": quorate_harness::s3::KEY_ID }).to_string();
+    let answer = crate::http::ask(&cluster.endpoint(0), "POST /v3/files/key/delete", &token, body.as_bytes());
+    assert_eq!(answer.status, 200, "{answer:?}");
+    assert_eq!(other.get("data", "k0").expect_err("the key is gone").status(), Some(403));
+}
+
+#[test]
+fn a_removed_members_disk_is_named_for_its_access_keys_until_it_is_erased() {
+    let mut cluster = filled(2, 0);
+    cluster.await_level();
+    cluster.retry(&[0], &["member", "remove", &cluster.id(1, 0)], TIMEOUT);
+    cluster.bury(1);
+    let warnings = || String::from_utf8(cluster.run(&[0], &["status"]).stderr).expect("text");
+    wait_until!(warnings().contains("these access keys"), TIMEOUT, "{}", warnings());
+    assert!(!warnings().contains(quorate_harness::s3::KEY_ID), "strangers see the key's id");
+    cluster.ok(0, &["authority", "erased"]);
+    assert!(!warnings().contains("removed member"), "{}", warnings());
 }
 
 #[test]
@@ -285,6 +310,9 @@ fn dev_serves_s3_at_every_node_also_if_a_port_is_taken() {
     s3(0).create_bucket("data").expect("a bucket");
     s3(1).put("data", "a", &[1; OBJECT_BYTES]).expect("a put");
     assert_eq!(keys(&mut s3(2)), ["a"]);
+    let of_page = |origin| s3(0).send(&Request::new("GET", "/data/a").header("origin", origin)).map(drop);
+    assert!(of_page("http://localhost:3000").is_ok());
+    assert_eq!(of_page("https://example.org").err().and_then(|it| it.status()), Some(403));
     cluster.stop(Signal::INT);
 }
 

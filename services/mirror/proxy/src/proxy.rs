@@ -196,13 +196,12 @@ async fn open_peer_port(
             &"name the address at which peers reach this machine",
         ));
     }
-    if secret.is_none() && !address.ip().is_loopback() {
-        return Err(StartError(format!(
-            "--secret-file is required: the peer address {address} is not on loopback"
-        )));
-    }
-    let keys = Keys::derive(&secret.unwrap_or_default())
-        .map_err(|error| StartError(format!("--secret-file: {error}")))?;
+    let secret = secret.ok_or_else(|| {
+        StartError(format!(
+            "--secret-file is required: whoever reaches {address} could read all cached files"
+        ))
+    })?;
+    let keys = Keys::derive(&secret).map_err(|error| StartError(format!("--secret-file: {error}")))?;
     bind_peer_port(address, keys)
         .await
         .map(Some)

@@ -48,7 +48,7 @@ enum Action {
     },
     /// Show or set the erasure code, under which older data takes less space than three copies
     Erasure(erasure::Erasure),
-    /// List the objects and the records of topics whose data is on no running member
+    /// List the objects and the records of topics whose data is on no member
     Lost {
         /// List only the lost objects of this bucket
         bucket: Option<String>,

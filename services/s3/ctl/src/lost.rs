@@ -1,5 +1,5 @@
-//! `quorate files lost`: lists the objects and the records of topics whose bytes are not available from any
-//! running member. `quorate recover` shows the same objects in its plan.
+//! `quorate files lost`: lists the objects and the records of topics whose bytes no member has.
+//! `quorate recover` shows the same objects in its plan.
 
 use std::time::Duration;
 
@@ -36,8 +36,9 @@ pub async fn bucket_names(context: &Context) -> Result<Vec<String>, ClientError>
 
 impl Losses {
     /// Finds the lost objects of `buckets`. Each name is paired with the id of the member whose replica is to
-    /// be read, or with 0 if the bucket has a majority.
-    pub async fn find(context: &Context, buckets: Vec<(String, u64)>) -> Losses {
+    /// be read, or with 0 if the bucket has a majority. The blocks of the members in `given_up` count as
+    /// lost.
+    pub async fn find(context: &Context, buckets: Vec<(String, u64)>, given_up: &[u64]) -> Losses {
         let client = context.with_default_timeout(PAGE_TIMEOUT).client;
         let mut losses = Losses::default();
         let mut progress = Progress::default();
@@ -48,7 +49,12 @@ impl Losses {
                 let found = losses.versions.len();
                 progress
                     .show(format!("examining bucket {bucket} ({number} of {count}): {found} lost so far"));
-                let request = pb::BucketLossesRequest { bucket: bucket.clone(), from, replica: *replica };
+                let request = pb::BucketLossesRequest {
+                    bucket: bucket.clone(),
+                    from,
+                    replica: *replica,
+                    given_up: given_up.into(),
+                };
                 match client.read(&request).await {
                     Ok(page) => {
                         losses.versions.extend(page.versions.into_iter().map(|it| (bucket.clone(), it)));
@@ -94,7 +100,7 @@ pub(super) async fn show(
         Some(name) => vec![name],
         None => bucket_names(context).await?,
     };
-    let mut losses = Losses::find(context, names.into_iter().map(|name| (name, 0)).collect()).await;
+    let mut losses = Losses::find(context, names.into_iter().map(|name| (name, 0)).collect(), &[]).await;
     let records = if has_topics {
         find_records(&context.with_default_timeout(PAGE_TIMEOUT)).await
     } else {
@@ -112,7 +118,7 @@ pub(super) async fn show(
     losses.failures.extend(records.summary);
     if !rows.is_empty() {
         let count = counted(rows.len() as u64, "object");
-        losses.failures.push(format!("no running member has all blocks of {count}"));
+        losses.failures.push(format!("no member has all blocks of {count}"));
     }
     if losses.failures.is_empty() { Ok(()) } else { Err(ClientError::Input(losses.failures.join("; "))) }
 }

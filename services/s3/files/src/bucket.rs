@@ -122,7 +122,10 @@ impl Change<'_> {
         match command {
             Command::Change(operations) => return self.operate(operations).map(Outcome::Changed),
             Command::ChangeOnce { token, operations } => {
-                return self.operate_once(token, operations).map(Outcome::Changed);
+                return self.operate_once(token, operations, false).map(Outcome::Changed);
+            }
+            Command::ChangeOnceTimed { token, operations } => {
+                return self.operate_once(token, operations, true).map(Outcome::Changed);
             }
             Command::DeleteEach(deletes) => return self.delete_each(deletes).map(Outcome::Deleted),
             Command::BeginUpload { key, attributes } => {

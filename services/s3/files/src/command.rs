@@ -265,7 +265,7 @@ pub enum Command {
         group: u32,
     },
     /// Gives an upload this value of [`ENCRYPTION`](crate::system::ENCRYPTION), unless it has one. The part
-    /// of a `PutPart` then still counts as plaintext. This and the following command need level 8.
+    /// of a `PutPart` then still counts as plaintext. This and the following commands need level 8.
     EncryptUpload {
         key: String,
         upload: u64,
@@ -277,13 +277,20 @@ pub enum Command {
         upload: u64,
         part: Part,
     },
+    /// Like `ChangeOnce`, but a token that it displaces is remembered for another hour.
+    ChangeOnceTimed {
+        token: Token,
+        operations: Vec<Operation>,
+    },
 }
 
 impl Command {
     pub fn deletes(&self) -> Vec<&Delete> {
         match self {
             Command::DeleteEach(deletes) => deletes.iter().collect(),
-            Command::Change(operations) | Command::ChangeOnce { operations, .. } => {
+            Command::Change(operations)
+            | Command::ChangeOnce { operations, .. }
+            | Command::ChangeOnceTimed { operations, .. } => {
                 Vec::from_iter(operations.iter().filter_map(|operation| match operation {
                     Operation::Delete(delete) | Operation::DeleteRetained { delete, .. } => Some(delete),
                     _ => None,
@@ -306,6 +313,7 @@ impl Command {
                 | Command::Open
                 | Command::OpenAs { .. }
                 | Command::ChangeOnce { .. }
+                | Command::ChangeOnceTimed { .. }
                 | Command::ExpireVersions { .. }
         )
     }
@@ -332,7 +340,9 @@ impl Command {
             _ => false,
         };
         match self {
-            Command::EncryptUpload { .. } | Command::PutEncryptedPart { .. } => true,
+            Command::EncryptUpload { .. }
+            | Command::PutEncryptedPart { .. }
+            | Command::ChangeOnceTimed { .. } => true,
             Command::Import { step: Import::Page { items, .. }, .. } => items.iter().any(has_plain_parts),
             _ => false,
         }
@@ -342,17 +352,17 @@ impl Command {
     /// permissions can still be changed then.
     pub fn is_growth(&self) -> bool {
         match self {
-            Command::Change(operations) | Command::ChangeOnce { operations, .. } => {
-                operations.iter().any(|operation| {
-                    matches!(
-                        operation,
-                        Operation::Put { .. }
-                            | Operation::Rename { .. }
-                            | Operation::RenameFolder { .. }
-                            | Operation::SetTags { .. }
-                    )
-                })
-            }
+            Command::Change(operations)
+            | Command::ChangeOnce { operations, .. }
+            | Command::ChangeOnceTimed { operations, .. } => operations.iter().any(|operation| {
+                matches!(
+                    operation,
+                    Operation::Put { .. }
+                        | Operation::Rename { .. }
+                        | Operation::RenameFolder { .. }
+                        | Operation::SetTags { .. }
+                )
+            }),
             Command::Import { step, .. } => matches!(step, Import::Blob { .. } | Import::Page { .. }),
             Command::PutEncryptedPart { .. } => true,
             command => {
@@ -461,6 +471,7 @@ layout!(enum Command "command of a bucket: unknown kind" {
     44 => OpenAs { group },
     45 => EncryptUpload { key, upload, encryption },
     46 => PutEncryptedPart { key, upload, part },
+    47 => ChangeOnceTimed { token, operations },
 });
 layout!(struct Proposal { origin, request, time_ms, command });
 layout!(struct Changed { version, is_delete_marker, modified_ms, moved });

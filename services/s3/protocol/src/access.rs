@@ -18,6 +18,10 @@
 //! | `ListBucket` | the listing of versions |
 //! | `GetObjectTagging`, `PutObjectTagging` | a copy or a rename that carries the object's tags over |
 //! | `PutObjectAcl` | a rename that carries a public ACL over |
+//!
+//! Keys and rules are [cached](crate::cache). A request that may withdraw a right is answered only once all
+//! members' caches have expired. A client can make a transfer last for days, so an upload is judged again
+//! when its body has arrived, and a download before each piece.
 
 pub mod acl;
 mod circumstances;
@@ -76,6 +80,8 @@ struct HeaderSettings {
 /// What a bucket itself says about access to it.
 #[derive(Clone, Default)]
 struct AccessRules {
+    /// The id of the bucket that has these rules. Another may take its name while they are cached.
+    bucket: Option<u32>,
     policy: Option<Arc<Policy>>,
     acls: BucketAcls,
 }
@@ -131,6 +137,9 @@ impl Gate {
             Some(id) => Some(self.key(id).await?),
             None => None,
         };
+        if key.as_ref().zip(caller.secret).is_some_and(|(key, secret)| key.secret != secret) {
+            return Err(s3_error!(InvalidAccessKeyId, "the key has got another secret during the request"));
+        }
         let is_root = key.as_ref().is_some_and(|key| self.keys.is_root(&key.id));
         let rules = if is_root { AccessRules::default() } else { self.rules(bucket).await? };
         Ok(Rights::new(self, bucket, key, rules, caller.circumstances))
@@ -172,15 +181,30 @@ impl Gate {
     }
 
     async fn read_rules(&self, bucket: &str) -> Result<AccessRules, Error> {
-        let (policy, acls) =
-            try_join(self.read_document(bucket, POLICY), self.read_document(bucket, ACLS)).await?;
+        let mut handle = self.files.bucket(bucket).await?;
+        let mut same = handle.clone();
+        let (policy, acls) = try_join(handle.document(POLICY), same.document(ACLS)).await?;
+        if handle.id() != same.id() {
+            return Err(Error::Unavailable);
+        }
         let policy =
             policy.map(|text| Policy::parse(bucket, &text)).transpose().map_err(|_| Error::Damaged)?;
-        Ok(AccessRules { policy: policy.map(Arc::new), acls: BucketAcls::decode(acls.as_deref())? })
+        let acls = BucketAcls::decode(acls.as_deref())?;
+        Ok(AccessRules { bucket: Some(handle.id()), policy: policy.map(Arc::new), acls })
+    }
+
+    async fn cached_rules(&self, bucket: &str) -> Result<AccessRules, Error> {
+        let id = self.files.bucket(bucket).await?.id();
+        let rules = self.rules.get(bucket, || self.read_rules(bucket)).await?;
+        if rules.bucket == Some(id) {
+            return Ok(rules);
+        }
+        self.rules.forget(bucket);
+        Box::pin(self.read_rules(bucket)).await
     }
 
     async fn rules(&self, bucket: &str) -> S3Result<AccessRules> {
-        match self.rules.get(bucket, || self.read_rules(bucket)).await {
+        match self.cached_rules(bucket).await {
             Err(Error::NoSuchBucket) => Ok(AccessRules::default()),
             rules => rules.or_s3(),
         }

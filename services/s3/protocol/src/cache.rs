@@ -14,6 +14,11 @@ use parking_lot::Mutex;
 
 pub const LIFETIME: Duration = Duration::from_secs(1);
 
+/// Waits until no member serves a value that it has read before this call.
+pub async fn await_expiry() {
+    tokio::time::sleep(LIFETIME).await;
+}
+
 const MAX_ENTRIES: usize = 4096;
 
 pub struct Cache<T>(Mutex<State<T>>);

@@ -246,7 +246,7 @@ impl Keys {
         }
         let delete = Delete { key: id.into(), version: None, condition: Condition::Exists };
         self.change(id, Operation::Delete(delete)).await?;
-        tokio::time::sleep(crate::cache::LIFETIME).await;
+        crate::cache::await_expiry().await;
         Ok(())
     }
 

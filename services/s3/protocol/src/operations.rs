@@ -54,7 +54,7 @@ use crate::access::{Caller, Gate};
 use crate::admission::admit;
 use crate::exchange::Exchange;
 use crate::panics::unguarded;
-use crate::request::{Kind, restore_type};
+use crate::request::{Kind, is_foreign_page, restore_type};
 use crate::text::header;
 pub use write::MAX_PUT_BYTES;
 
@@ -72,6 +72,13 @@ impl Operations {
     async fn admit(&self, credentials: Option<&Credentials>, extensions: &mut Extensions) -> S3Result {
         let exchange = exchange(extensions)?;
         exchange.served().access_key = credentials.map(|it| it.access_key.clone());
+        let is_root = credentials.is_some_and(|it| self.gate.keys.is_root(&it.access_key));
+        if is_root && is_foreign_page(&exchange.headers, exchange.host()) {
+            return Err(s3_error!(
+                AccessDenied,
+                "everybody knows this key, so only web pages on localhost may use it: see `quorate files key create`"
+            ));
+        }
         let operation = exchange.served().operation;
         unguarded(pin!(admit(&self.gate, credentials, operation, extensions))).await
     }
@@ -97,7 +104,7 @@ impl S3Access for Operations {
 
 /// The parts of a request that all operations have in common: everything but the operation's input.
 pub struct Call<'a> {
-    gate: &'a Gate,
+    gate: &'a Arc<Gate>,
     credentials: Option<Credentials>,
     headers: HeaderMap,
     extensions: Extensions,
@@ -106,7 +113,7 @@ pub struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    fn new<T>(gate: &'a Gate, request: S3Request<T>) -> (Call<'a>, T) {
+    fn new<T>(gate: &'a Arc<Gate>, request: S3Request<T>) -> (Call<'a>, T) {
         let S3Request { input, credentials, headers, extensions, trailing_headers, .. } = request;
         (Call { gate, credentials, headers, extensions, trailers: trailing_headers }, input)
     }

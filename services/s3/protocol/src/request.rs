@@ -3,7 +3,7 @@
 //! | module | does |
 //! |---|---|
 //! | `target`, `names` | find the bucket, the key and the operation |
-//! | `source` | finds the client behind proxies |
+//! | `source` | finds the client behind proxies, and recognizes web pages |
 //! | `validate`, `headers` | refuse parameters and headers that would be ignored or misinterpreted |
 //! | `signature` | explains why a signature was refused |
 //! | `body` | limits a body's size and transfer time, and records why reading it failed |
@@ -23,6 +23,6 @@ mod validate;
 pub use body::{Intake, MAX_DOCUMENT_BYTES, sha256_mismatch};
 pub use form::{Fields, Form};
 pub use names::operation;
-pub use source::Source;
+pub use source::{Source, is_foreign_page};
 pub use target::{Domains, Kind, Target, XmlOperation};
 pub use validate::{MAX_SKEW_SECONDS, OWNER, REGION, restore_type, validate};

@@ -172,7 +172,7 @@ impl Service {
         self.0.gate.keys.list().await
     }
 
-    /// Deletes an access key. Other members may go on accepting the key for up to one second.
+    /// Deletes an access key, and returns once no member accepts it.
     ///
     /// # Errors
     /// Returns [`KeyError::NotFound`] if there is no such key. Also fails if the keys cannot be read or
@@ -244,7 +244,8 @@ impl Context<'_> {
         let Exchange { method, target, source, .. } = &**self.exchange;
         let kind = validate(&mut request, target)?;
         let body = self.intake.body(&request, kind)?;
-        let circumstances = Circumstances::new(&request, target, source.address, source.is_tls);
+        let address = source.address.filter(|_| !source.is_hidden);
+        let circumstances = Circumstances::new(&request, target, address, source.is_tls);
         request.extensions.insert(circumstances);
         request.extensions.insert(self.intake.demand(kind, target));
         request.extensions.insert(self.ticket.clone());

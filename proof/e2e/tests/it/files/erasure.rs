@@ -50,7 +50,7 @@ fn allocated_bytes(store: &Store, at: usize) -> u64 {
 }
 
 /// Converts everything, and waits until no earlier code is left.
-fn convert(store: &Store) {
+pub fn convert(store: &Store) {
     store.cluster.retry(&[0], &["files", "sweep", "--code"], 5 * TIMEOUT);
     let erasure = || store.status(0)["erasure"].clone();
     wait_until!(erasure()["earlier_codes"] == Value::Array(Vec::new()), 3 * TIMEOUT, "{}", erasure());
@@ -80,7 +80,7 @@ fn verify_with_ranges(store: &Store, at: usize, objects: &Objects) {
 }
 
 /// Restarts a member without its blocks.
-fn replace_files(store: &mut Store, at: usize) {
+pub fn replace_files(store: &mut Store, at: usize) {
     store.cluster.kill(at);
     fs::remove_dir_all(store.files_dir(at)).expect("removed");
     store.cluster.launch_with(at, &["--replace-lost-files"]);

@@ -36,7 +36,7 @@ fn filled(protocol: &str) -> (Store, Objects, Value) {
     (store, objects, before)
 }
 
-fn holders_of(status: &Value, name: &str) -> Vec<usize> {
+pub fn holders_of(status: &Value, name: &str) -> Vec<usize> {
     holders(status, groups(status).find(|group| group["name"] == name).expect("it is listed"))
 }
 

@@ -38,6 +38,7 @@ fn a_refusal_names_the_flag() {
         ("--store 0 --allow-redirect https://localhost", 2, "--allow-redirect"),
         ("--origin 0=http://127.0.0.1/a,0=http://127.0.0.1/b", 2, "--origin"),
         ("--store 0 --peer-address 0.0.0.0:0", 1, "--peer-address"),
+        ("--store 0 --peer-address 127.0.0.1:0", 1, "--secret-file is required"),
         ("--store 0 --peer-address 127.0.0.1:0 --secret-file short", 1, "--secret-file"),
         ("--store 0 --peer-address 127.0.0.1:0 --secret-file none", 1, "--secret-file"),
         ("--origin 0=https://127.0.0.1 --origin-ca-file none", 1, "--origin-ca-file"),

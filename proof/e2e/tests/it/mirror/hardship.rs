@@ -14,7 +14,7 @@ const IS_ISOLATED: &str = "QUORATE_TEST_IS_ISOLATED";
 
 /// Reruns the calling test in new Linux namespaces, after running the shell commands `setup` there. Returns
 /// true inside that rerun, and false in the original process.
-fn is_isolated_after(setup: &str) -> bool {
+pub fn is_isolated_after(setup: &str) -> bool {
     if std::env::var_os(IS_ISOLATED).is_some() {
         return true;
     }
@@ -46,8 +46,8 @@ fn blocked_tcp_shows_in_the_log_and_the_status() {
     let block = "ip rule add pref 10 lookup local; ip rule del pref 0
         ip rule add pref 5 ipproto tcp dport 2370 prohibit";
     if is_isolated_after(block) {
-        let writer = Node::start(&["--store=0", "--peer-address=127.0.0.1:2370"]);
-        let mut nodes = [writer, Node::start(&["--store=0", IN_RING[0], "--join=127.0.0.1"])];
+        let writer = Node::start(&["--store=0", "--peer-address=127.0.0.1:2370", IN_RING[1]]);
+        let mut nodes = [writer, Node::start(&["--store=0", IN_RING[0], IN_RING[1], "--join=127.0.0.1"])];
         await_ring(&nodes);
         assert_eq!(nodes[0].put("/name", b"value"), 201);
         nodes[1].process.says("joined a ring");
@@ -83,8 +83,8 @@ fn a_get_needs_few_descriptors_and_their_lack_deletes_nothing() {
 fn a_node_that_cannot_join_says_why_and_its_store_waits_for_the_attempt() {
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let seed = silent.local_addr().expect("an address").to_string();
-    let mut other_family = Node::start(&["--store=0", IN_RING[0], "--join=[::1]"]);
-    let mut node = Node::start(&["--store=0", IN_RING[0], "--join", &seed]);
+    let mut other_family = Node::start(&["--store=0", IN_RING[0], IN_RING[1], "--join=[::1]"]);
+    let mut node = Node::start(&["--store=0", IN_RING[0], IN_RING[1], "--join", &seed]);
     assert_eq!(node.get("/name").status, 404);
     assert_eq!(node.metric("ring_member"), 1);
     node.process.says(&format!("no seed answers, of [{seed}]"));
@@ -94,8 +94,8 @@ fn a_node_that_cannot_join_says_why_and_its_store_waits_for_the_attempt() {
 
 #[test]
 fn a_value_outlasts_a_writer_that_stops_at_once() {
-    let lasting = Node::start(&["--store=0", IN_RING[0]]);
-    let mut brief = Node::start(&["--store=0", IN_RING[0], "--join", &lasting.peer_address()]);
+    let lasting = Node::start(&["--store=0", IN_RING[0], IN_RING[1]]);
+    let mut brief = Node::start(&["--store=0", IN_RING[0], IN_RING[1], "--join", &lasting.peer_address()]);
     assert_eq!(brief.put("/name", b"value"), 201);
     // Wait until `brief` has joined the ring: on a busy machine it may have founded its own ring first.
     wait_until!(brief.metric("ring_successors") == 1, TIMEOUT, "{}", brief.status());

@@ -6,6 +6,7 @@ use quorate_harness::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 use super::client::Download;
+use super::hardship::is_isolated_after;
 use super::node::{IN_RING, Node, files, ring};
 use super::origin::{CHALLENGE, Origin, Reply};
 use super::{SMALL, blob_path, content, other_content};
@@ -114,4 +115,21 @@ fn no_request_leads_to_another_server_or_above_the_origins_path() {
     assert!(!node.process.said().contains(TOKEN));
     assert!(origin.log().requests.iter().all(|request| request.target().starts_with("/public/")));
     assert_eq!(other.log().connections, 0);
+}
+
+#[test]
+fn a_web_page_of_another_site_gets_nothing() {
+    // The port is not on loopback, so the test needs a network of its own.
+    if !is_isolated_after("true") {
+        return;
+    }
+    let node = Node::start(&["--store=0.0.0.0:0"]);
+    let address = node.address().replace("0.0.0.0", "127.0.0.1");
+    let status = |request, headers: &[&str]| Download::begin(&address, request, headers, b"").finish().status;
+    let browser = "User-Agent: Mozilla/5.0";
+    assert_eq!(status("PUT /name", &["Host: cache.example"]), 201);
+    assert_eq!(status("GET /name", &[browser, "Origin: http://localhost:3000"]), 200);
+    assert_eq!(status("GET /name", &[browser, "Origin: https://example.org"]), 403);
+    assert_eq!(status("GET /name", &[browser, "Host: example.org"]), 403);
+    assert_eq!(status("PUT /name", &[browser, "Host: example.org", "Origin: http://example.org"]), 403);
 }

@@ -101,8 +101,9 @@ fn a_failed_put_leaves_the_old_value() {
 
 #[test]
 fn a_read_only_port_finds_values_and_takes_none() {
-    let writer = Node::start(&["--store=0", IN_RING[0]]);
-    let reader = Node::start(&["--store=0,read-only", IN_RING[0], "--join", &writer.peer_address()]);
+    let writer = Node::start(&["--store=0", IN_RING[0], IN_RING[1]]);
+    let reader =
+        Node::start(&["--store=0,read-only", IN_RING[0], IN_RING[1], "--join", &writer.peer_address()]);
     let nodes = [writer, reader];
     await_ring(&nodes);
     put(&nodes[0], "/name", b"trusted");
@@ -121,10 +122,16 @@ fn a_value_that_leaves_no_room_for_its_record_evicts_nothing() {
 #[test]
 fn heads_conditions_and_ranges_need_no_room_for_the_whole_value() {
     let value = content(1, PIECE + 9);
-    let writer = Node::start(&["--store=0", IN_RING[0]]);
+    let writer = Node::start(&["--store=0", IN_RING[0], IN_RING[1]]);
     put(&writer, "/name", &value);
-    let reader =
-        Node::start(&["--store=0", "--max-bytes=4MiB", IN_RING[0], "--join", &writer.peer_address()]);
+    let reader = Node::start(&[
+        "--store=0",
+        "--max-bytes=4MiB",
+        IN_RING[0],
+        IN_RING[1],
+        "--join",
+        &writer.peer_address(),
+    ]);
     wait_until!(reader.ask("HEAD /name", &[]).status == 200, TIMEOUT, "{}", reader.status());
     wait_until!(reader.ask("GET /name", &["If-None-Match: *"]).status == 304, TIMEOUT, "{}", reader.status());
     reader.ask("GET /name", &["Range: bytes=-2"]).assert_is(206, &value[PIECE + 7..]);

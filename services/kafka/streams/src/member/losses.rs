@@ -14,7 +14,7 @@ const PAGE_BYTES: u32 = 1 << 30;
 
 impl Streams {
     /// Examines some segments of a partition, from `offset` on. Returns the offsets of the records that no
-    /// running member can read, and the offset at which to continue, or `None` after the last segment.
+    /// member can read, and the offset at which to continue, or `None` after the last segment.
     ///
     /// # Errors
     /// Fails if the shard does not answer, if the partition does not have this offset, or if a member cannot
@@ -35,7 +35,7 @@ impl Streams {
         let read = Read { partition, offset, max_bytes: PAGE_BYTES, is_committed: false };
         let segments = shard.segments_of(read).await?;
         let unreadable =
-            self.volumes.unreadable(shard.id, segments.iter().map(|segment| segment.blob)).await?;
+            self.volumes.unreadable(shard.id, segments.iter().map(|segment| segment.blob), &[]).await?;
         if !unreadable.is_empty() {
             // Retention may have removed the segments meanwhile. This read then fails, so they are not
             // reported as lost.

@@ -60,6 +60,19 @@ impl Visitor {
     }
 }
 
+/// Returns true if a browser sends the request for a page that is not on its own machine. A page that has
+/// made its own name lead here (DNS rebinding) sends no `Origin` with a `GET`, but has that name in `host`.
+fn is_foreign_page(request: &HeaderMap, host: &str) -> bool {
+    let is_local = |origin| url::Url::parse(origin).is_some_and(|it| target::is_local(&it.server.host));
+    // A page can replace these headers, but not remove them. Node.js sends one too, but with
+    // `Sec-Fetch-Mode`, which browsers send only to localhost and over TLS.
+    let is_browser = (request.contains_key("accept-language") && !request.contains_key("sec-fetch-mode"))
+        || headers::text(request, "user-agent").is_some_and(|it| it.starts_with("Mozilla/"));
+    let is_public_name = host.parse::<IpAddr>().is_err()
+        && host.rsplit_once('.').is_some_and(|(_, top)| !["localhost", "local", "internal"].contains(&top));
+    headers::text(request, "origin").is_some_and(|origin| !is_local(origin)) || (is_browser && is_public_name)
+}
+
 pub(super) async fn read_body(body: Incoming) -> Result<Bytes, Refusal> {
     match tokio::time::timeout(HEAD_TIMEOUT, Limited::new(body, MAX_POST_BYTES).collect()).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
@@ -196,6 +209,10 @@ impl Port {
             url::host_and_port(&host).ok_or_else(|| malformed("a request needs one valid Host"))?;
         if self.address.ip().to_canonical().is_loopback() && !target::is_local(&name) {
             let why = "on loopback, the Host must be localhost or a loopback address";
+            return Err(Refusal::new(StatusCode::FORBIDDEN, why));
+        }
+        if is_foreign_page(&head.headers, &name) {
+            let why = "only web pages on localhost are served, and a browser must use the mirror's address";
             return Err(Refusal::new(StatusCode::FORBIDDEN, why));
         }
         Ok(host)

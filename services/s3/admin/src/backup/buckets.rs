@@ -43,10 +43,11 @@ pub async fn save(
 
 pub async fn losses(
     store: Arc<S3Service>,
-    pb::BucketLossesRequest { bucket, from, replica }: pb::BucketLossesRequest,
+    pb::BucketLossesRequest { bucket, from, replica, given_up }: pb::BucketLossesRequest,
 ) -> Result<pb::BucketLossesResponse, Status> {
     let mut bucket = store.files.bucket(&bucket).await.map_err(status_of)?;
-    let losses = bucket.losses(from, (replica != 0).then_some(replica)).await.map_err(status_of)?;
+    let losses =
+        bucket.losses(from, (replica != 0).then_some(replica), &given_up).await.map_err(status_of)?;
     let versions = losses.versions.into_iter().map(|(key, summary)| pb::LostVersion {
         key,
         version_id: quorate_s3::version_text(summary.version()),

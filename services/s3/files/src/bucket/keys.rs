@@ -18,6 +18,7 @@
 //! | `a` | the offset of the bucket's range of sequence numbers |
 //! | `t`, token | the [receipt](super::receipts) of a change |
 //! | `w`; `w`, slot | the next slot in the ring of receipts; the token in a slot |
+//! | `x`, time, token | the token of a receipt that has left the ring at that time |
 //! | `h`, revision | the epoch in which a backup last renewed its *hold*, which keeps that revision readable |
 //! | `e` | how many holds have expired |
 //! | `f`, `q` | the restore that is in progress, and the one that has finished |
@@ -52,6 +53,7 @@ pub const DOCUMENT: u8 = b'd';
 pub const HOLD: u8 = b'h';
 pub const RESTORED_BLOB: u8 = b'm';
 const RECEIPT: u8 = b't';
+pub const DISPLACED: u8 = b'x';
 const NULL: u8 = b'n';
 pub const PART: u8 = b'p';
 
@@ -119,6 +121,10 @@ pub fn document(name: &str) -> Vec<u8> {
 
 pub fn receipt(token: &[u8]) -> Vec<u8> {
     [&[RECEIPT], token].concat()
+}
+
+pub fn displaced(time_ms: u64, token: &[u8]) -> Vec<u8> {
+    [&[DISPLACED][..], &time_ms.to_be_bytes(), token].concat()
 }
 
 pub fn slot(number: u32) -> Vec<u8> {

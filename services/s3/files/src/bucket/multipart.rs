@@ -5,7 +5,8 @@
 //! succeeds only if every part in the request still has the ETag that the client gives for it.
 //!
 //! An upload can get a key after it has begun. Parts that are stored or in transit by then stay plaintext,
-//! and [`PLAIN_PARTS`] names them.
+//! and [`PLAIN_PARTS`] names them. Such a part never replaces an encrypted one, of which the client has
+//! been told.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -46,15 +47,19 @@ impl Change<'_> {
     pub fn put_part(&mut self, name: &str, upload: u64, part: Part, has_late_key: bool) -> Result<(), Error> {
         let upload_key = keys::upload(name.as_bytes(), upload);
         let mut begun: Upload = self.get(&upload_key)?.ok_or(Error::NoSuchUpload)?;
+        let key = keys::part(upload, part.number);
+        let old = self.get::<Part>(&key)?;
         let attributes = &mut begun.attributes;
         if attributes.system(PLAIN_PARTS).is_some()
             && attributes.is_part_encrypted(part.number) != has_late_key
         {
+            if old.is_some() && !has_late_key {
+                return Err(Error::UploadExpired);
+            }
             attributes.set_part_plain(checked_number(&part)?, !has_late_key);
             self.put(upload_key, &begun);
         }
-        let key = keys::part(upload, part.number);
-        if let Some(old) = self.get::<Part>(&key)? {
+        if let Some(old) = old {
             self.refer(&[old.blob], -1);
         }
         self.refer(&[part.blob], 1);

@@ -70,7 +70,9 @@ pub fn prefetch<S: Storage>(state: &State<S>, command: &Command) {
     let read = |name: &str| drop(view.value(&keys::latest(name.as_bytes())));
     command.deletes().into_iter().for_each(|delete| read(&delete.key));
     match command {
-        Command::Change(operations) | Command::ChangeOnce { operations, .. } => {
+        Command::Change(operations)
+        | Command::ChangeOnce { operations, .. }
+        | Command::ChangeOnceTimed { operations, .. } => {
             for operation in operations {
                 if let Operation::Put { key, .. } = operation {
                     read(key);

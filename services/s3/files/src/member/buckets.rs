@@ -139,6 +139,12 @@ impl Bucket {
         self.id
     }
 
+    /// Binds the handle to the bucket with this id, so that it does not reach another of the same name.
+    pub fn bind(&mut self, id: u32) {
+        self.id = id;
+        self.has_answered = true;
+    }
+
     /// Returns the cluster's level.
     pub fn level(&self) -> u32 {
         self.store.host().level()

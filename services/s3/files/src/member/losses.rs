@@ -1,5 +1,5 @@
-//! Lists the objects that cannot be read because no running member has their bytes. The cluster must be at
-//! level 6 or higher.
+//! Lists the objects that cannot be read because no member has their bytes. The cluster must be at level 6 or
+//! higher.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -25,11 +25,17 @@ pub struct Losses {
 impl Bucket {
     /// Finds the unreadable versions of objects in one page of the bucket's records. The page begins at
     /// `from`; pass an empty `from` for the first page. If `replica` names a member, the records are read
-    /// from that member's replica. They may then be stale, but the bucket needs no majority.
+    /// from that member's replica. They may then be stale, but the bucket needs no majority. Blocks that only
+    /// the members in `given_up` may have count as lost.
     ///
     /// # Errors
     /// Fails if the records cannot be read, or if a member cannot tell yet whether it has a block.
-    pub async fn losses(&mut self, from: Bytes, replica: Option<u64>) -> Result<Losses, Error> {
+    pub async fn losses(
+        &mut self,
+        from: Bytes,
+        replica: Option<u64>,
+        given_up: &[u64],
+    ) -> Result<Losses, Error> {
         let query = Query::WithBlobs { from, may_be_stale: replica.is_some() };
         let request = |query| Request::Query { bucket: self.id, query };
         let response = match replica {
@@ -48,7 +54,7 @@ impl Bucket {
                 objects.push((key, object));
             }
         }
-        let unreadable = self.store.volumes.unreadable(self.id, blobs.into_iter()).await?;
+        let unreadable = self.store.volumes.unreadable(self.id, blobs.into_iter(), given_up).await?;
         let is_lost = |object: &Object| object.content.blobs().iter().any(|it| unreadable.contains(&it.id));
         let lost = objects.into_iter().filter(|(_, object)| is_lost(object));
         Ok(Losses { versions: lost.map(|(key, object)| (key, object.summary)).collect(), next })

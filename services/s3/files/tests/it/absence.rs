@@ -185,16 +185,41 @@ fn a_retired_volume_stays_while_an_owner_is_silent() {
     assert_eq!(cluster.get(1, "k").as_deref(), Ok(DATA));
 }
 
+fn losses(cluster: &Cluster, given_up: &[u64]) -> Result<usize, Error> {
+    let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");
+    cluster.run(bucket.losses(Default::default(), None, given_up)).map(|losses| losses.versions.len())
+}
+
 #[test]
 fn an_object_is_not_called_lost_while_a_disk_cannot_be_read() {
     let cluster = start(false);
     lose_folders(&cluster, &[2, 3, 4]);
-    let losses = || {
-        let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");
-        cluster.run(bucket.losses(Default::default(), None)).map(|losses| losses.versions.len())
-    };
     cluster.machine(4, |machine| machine.disk_failure = Some("some packs cannot be read".into()));
-    assert_eq!(losses(), Err(Error::IndexDamaged));
+    assert_eq!(losses(&cluster, &[]), Err(Error::IndexDamaged));
     cluster.machine(4, |machine| machine.disk_failure = None);
-    assert_eq!(losses(), Ok(1));
+    assert_eq!(losses(&cluster, &[]), Ok(1));
+}
+
+#[test]
+fn an_object_is_not_called_lost_while_a_member_is_down_unless_that_is_given_up() {
+    for is_coded in [false, true] {
+        let cluster = start(is_coded);
+        cluster.kill(STOPPED);
+        assert_eq!(losses(&cluster, &[]), Ok(0));
+        cluster.restart(STOPPED);
+        cluster.kill(2);
+        cluster.kill(STOPPED);
+        lose_folders(&cluster, &[3]);
+        assert_eq!(losses(&cluster, &[]), Err(Error::IndexDamaged));
+        assert_eq!(losses(&cluster, &[2]), Err(Error::IndexDamaged));
+        assert_eq!(losses(&cluster, &[2, STOPPED]), Ok(1));
+    }
+}
+
+#[test]
+fn an_object_is_not_called_lost_while_reads_of_its_blocks_fail() {
+    let cluster = start(false);
+    [2, 3, 4].into_iter().for_each(|member| cluster.machine(member, |machine| machine.fails_reads = true));
+    assert!(cluster.get(1, "k").is_err());
+    assert_eq!(losses(&cluster, &[]), Err(Error::IndexDamaged));
 }

@@ -157,7 +157,7 @@ fn a_block_is_not_lost_while_its_holders_rebuild_their_indexes() {
         let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");
         let object = cluster.run(bucket.object("k", None)).expect("an object");
         let blobs = || object.content.blobs().iter().copied();
-        let unreadable = || cluster.run(cluster.files(1).volumes().unreadable(bucket.id(), blobs()));
+        let unreadable = || cluster.run(cluster.files(1).volumes().unreadable(bucket.id(), blobs(), &[]));
         damage(3_000);
         assert_eq!(unreadable(), Ok([].into()));
         damage(3_000);

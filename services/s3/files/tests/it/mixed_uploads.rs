@@ -43,7 +43,6 @@ fn completed(numbers: &[u32]) -> Object {
         put(upload, 2, ENCRYPTED),
         encrypt(upload, "second"),
         put(upload, 3, ENCRYPTED),
-        put(upload, 7, ENCRYPTED),
         put(upload, 7, PLAIN),
         put(upload, 20, PLAIN),
     ] {
@@ -76,6 +75,15 @@ fn an_object_without_plain_parts_is_like_any_encrypted_one() {
     let object = completed(&[2, 3]);
     assert_eq!(object.summary.size, 2 * ENCRYPTED);
     assert_eq!(object.attributes.system(PLAIN_PARTS), None);
+}
+
+#[test]
+fn a_late_plain_part_does_not_replace_an_encrypted_one() {
+    let mut bucket = Bucket::new();
+    let upload = begin(&mut bucket);
+    bucket.apply(encrypt(upload, "key")).unwrap();
+    bucket.apply(put(upload, 1, ENCRYPTED)).unwrap();
+    assert_eq!(bucket.apply(put(upload, 1, PLAIN)), Err(Error::UploadExpired));
 }
 
 #[test]

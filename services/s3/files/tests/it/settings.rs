@@ -8,7 +8,7 @@ use quorate_kv::{KeyRange, Range};
 use quorate_protocol::codec::{Decode, Encode};
 
 use crate::cluster::Cluster;
-use crate::common::{Bucket, blob, put};
+use crate::common::{Bucket, START_MS, blob, put};
 
 fn write(key: &str) -> Operation {
     put(key, blob(1, 0), Condition::Always)
@@ -77,6 +77,23 @@ fn a_token_is_remembered_until_newer_ones_displace_it() {
     assert_eq!(bucket.apply(create("b")), Err(Error::TokenReused));
     bucket.apply(other(MAX_RECEIPTS)).unwrap();
     assert_eq!(bucket.apply(create("a")), Err(Error::PreconditionFailed));
+}
+
+#[test]
+fn a_displaced_token_is_remembered_for_an_hour() {
+    let timed = |id: u32, condition| Command::ChangeOnceTimed {
+        token: Token { id: id.to_string().into(), request: "a".into() },
+        operations: vec![put("k", blob(1, 0), condition)],
+    };
+    let form = Form::of(encodings::variant);
+    encodings::check("tests/encodings/timed-receipts-level-8.txt", &form, [timed(0, Condition::Absent)]);
+    let mut bucket = Bucket::new();
+    let first = bucket.apply(timed(0, Condition::Absent)).unwrap();
+    (1..=MAX_RECEIPTS).for_each(|id| _ = bucket.apply(timed(id, Condition::Always)).unwrap());
+    for (ms, repeated) in [(3_600_000, Ok(first)), (3_600_001, Err(Error::PreconditionFailed))] {
+        bucket.apply_at(timed(ms, Condition::Always), START_MS + u64::from(ms)).unwrap();
+        assert_eq!(bucket.apply(timed(0, Condition::Absent)), repeated);
+    }
 }
 
 #[test]

@@ -261,7 +261,12 @@ impl Rights<'_> {
         match result {
             Err(Error::PreconditionFailed) => Err(s3_error!(SlowDown, "the bucket has changed: try again")),
             result => result.or_s3(),
+        }?;
+        // A new bucket has given no right that could be withdrawn.
+        if action != Action::CreateBucket {
+            crate::cache::await_expiry().await;
         }
+        Ok(())
     }
 }
 

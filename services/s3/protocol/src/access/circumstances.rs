@@ -16,12 +16,18 @@ use crate::text::header;
 pub struct Caller<'a> {
     /// The id of the access key whose signature `s3s` has verified.
     pub(super) id: Option<&'a str>,
+    /// The secret with which it was verified.
+    pub(super) secret: Option<&'a str>,
     pub(super) circumstances: Option<&'a Circumstances>,
 }
 
 impl<'a> Caller<'a> {
     pub fn new(credentials: Option<&'a Credentials>, extensions: &'a Extensions) -> Caller<'a> {
-        Caller { id: credentials.map(|it| it.access_key.as_str()), circumstances: extensions.get() }
+        Caller {
+            id: credentials.map(|it| it.access_key.as_str()),
+            secret: credentials.map(|it| it.secret_key.expose()),
+            circumstances: extensions.get(),
+        }
     }
 
     pub fn is_signed(self) -> bool {

@@ -78,6 +78,12 @@ impl Rights<'_> {
         })
     }
 
+    /// Checks that the caller may still read an object that [`find`](Self::find) has returned.
+    pub async fn check_found(&self, key: &str, version: Option<&str>, object: &Object) -> S3Result {
+        let version = parse_version(version)?;
+        self.naming(version).on_record(object).check_version(Action::GetObject, key, version).await.map(drop)
+    }
+
     /// Makes a preliminary check of the caller's rights, and fetches the record that the exact check needs.
     async fn fetch(
         &self,
@@ -90,7 +96,7 @@ impl Rights<'_> {
             let is_missing = named == Action::GetObject && Box::pin(self.is_visibly_missing(key)).await;
             return Err(if is_missing { from_files(Error::NoSuchKey) } else { refusal });
         }
-        let mut bucket = self.gate.files.bucket(self.bucket).await.or_s3()?;
+        let mut bucket = self.handle(action).await?;
         let error = match bucket.object(key, version).await {
             Ok(object) if object.summary.is_delete_marker => {
                 at_delete_marker(&object.summary, version.is_some())
@@ -122,7 +128,7 @@ impl Rights<'_> {
         if !self.can_list(key) || self.check_side_effect(Action::GetObject, Resource::Object(key)).is_err() {
             return false;
         }
-        let Ok(mut bucket) = self.gate.files.bucket(self.bucket).await else { return false };
+        let Ok(mut bucket) = self.handle(Action::ListBucket).await else { return false };
         match bucket.object(key, None).await {
             Ok(object) => object.summary.is_delete_marker,
             Err(error) => error == Error::NoSuchKey,

@@ -181,7 +181,17 @@ impl<'a> Rights<'a> {
 
     pub async fn open(&self, action: Action, on: Resource<'_>) -> S3Result<Bucket> {
         self.check(action, on)?;
-        self.gate.files.bucket(self.bucket).await.or_s3()
+        self.handle(action).await
+    }
+
+    /// Returns the bucket for an action. If no grant allows the action, the handle is bound to the bucket
+    /// whose rules do.
+    pub(super) async fn handle(&self, action: Action) -> S3Result<Bucket> {
+        let mut bucket = self.gate.files.bucket(self.bucket).await.or_s3()?;
+        if let Some(id) = self.rules.bucket.filter(|_| self.access() < Some(action.access())) {
+            bucket.bind(id);
+        }
+        Ok(bucket)
     }
 
     /// Returns the bucket if the action would be allowed on an object with suitable attributes. The exact

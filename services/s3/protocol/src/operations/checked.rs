@@ -2,7 +2,7 @@
 //! prepare the operation, and the checks verify that this state is unchanged. The checks and the operation
 //! run as one command, so no other change can come between them.
 
-use quorate_files::{Bucket, Changed, Command, Error, Operation, Outcome, Token};
+use quorate_files::{Bucket, Changed, Command, Error, Operation, Outcome, Token, levels};
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::error::from_files;
@@ -22,6 +22,9 @@ impl Checked {
     pub async fn run(&self, bucket: &mut Bucket, token: Option<Token>) -> Result<Changed, Error> {
         let operations = self.checks.iter().chain([&self.operation]).cloned().collect();
         let command = match token {
+            Some(token) if bucket.level() >= levels::TIMED_RECEIPTS => {
+                Command::ChangeOnceTimed { token, operations }
+            }
             Some(token) => Command::ChangeOnce { token, operations },
             None => Command::Change(operations),
         };

@@ -9,21 +9,66 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use http::Extensions;
 use http_body::Frame;
 use http_body_util::StreamBody;
-use quorate_files::{Bucket, Object, Options};
+use quorate_files::{Bucket, Content, Object, Options};
 use quorate_s3_encryption::{Cipher, Download, Error};
-use s3s::{Body, S3Result};
+use s3s::auth::Credentials;
+use s3s::{Body, S3Error, S3Result};
 use tokio::sync::Semaphore;
 
+use super::Call;
+use crate::access::{Caller, Circumstances, Gate};
 use crate::admission::{SMALL_BYTES, Ticket, guarded};
 use crate::error::OrS3;
+use crate::request::Target;
 
 /// The number of bytes that a download reads at a time while memory is short.
 const PIECE_BYTES: u32 = 128 << 10;
 
 /// The allowance for the bytes that TLS buffers while a piece is being written to the connection.
 const TLS_BYTES: usize = 64 << 10;
+
+/// What it takes to judge a download again, so that it ends with the right to it.
+pub struct Permit {
+    gate: Arc<Gate>,
+    credentials: Option<Credentials>,
+    extensions: Extensions,
+    bucket: String,
+    key: String,
+    version: Option<String>,
+    /// The object without its content.
+    record: Object,
+}
+
+impl Permit {
+    pub fn new(call: &Call, target: &Target, object: &Object) -> Permit {
+        let mut extensions = Extensions::new();
+        if let Some(circumstances) = call.extensions.get::<Circumstances>() {
+            extensions.insert(circumstances.clone());
+        }
+        Permit {
+            gate: Arc::clone(call.gate),
+            credentials: call.credentials.clone(),
+            extensions,
+            bucket: target.bucket.clone(),
+            key: target.key.clone(),
+            version: target.parameter("versionId").map(String::from),
+            record: Object {
+                summary: object.summary.clone(),
+                attributes: object.attributes.clone(),
+                content: Content::Inline(Bytes::new()),
+            },
+        }
+    }
+
+    async fn check(&self) -> S3Result {
+        let caller = Caller::new(self.credentials.as_ref(), &self.extensions);
+        let rights = self.gate.rights(caller, &self.bucket).await?;
+        rights.check_found(&self.key, self.version.as_deref(), &self.record).await
+    }
+}
 
 struct Pieces {
     download: Download,
@@ -51,6 +96,7 @@ pub async fn body(
     range: Range<u64>,
     options: &Options,
     ticket: &Ticket,
+    permit: impl FnOnce() -> Permit,
 ) -> S3Result<Body> {
     let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
     let margin = if cipher.is_some() { Download::MARGIN_BYTES } else { 0 };
@@ -78,8 +124,10 @@ pub async fn body(
     if first.len() == length {
         return Ok(first.into());
     }
-    let rest = stream::try_unfold(pieces, |mut pieces| async {
-        Ok::<_, Error>(pieces.next().await?.map(|piece| (piece, pieces)))
+    let rest = stream::try_unfold((pieces, permit()), |(mut pieces, permit)| async move {
+        let Some(piece) = pieces.next().await.or_s3()? else { return Ok(None) };
+        permit.check().await?;
+        Ok::<_, S3Error>(Some((piece, (pieces, permit))))
     });
     Ok(Body::http_body_unsync(StreamBody::new(stream::iter([Ok(first)]).chain(rest).map_ok(Frame::data))))
 }

@@ -188,7 +188,11 @@ impl Call<'_> {
         let size = self.announced_size()?;
         let upload = self.begin_part(&target.bucket, &of, None).await?;
         let sink = of.sink(&upload, size, Verifier::new(&self.headers)?)?;
-        let part = of.commit(&upload.attributes, self.receive(body, sink).await?).await?;
+        let verified = self.receive(body, sink).await?;
+        // The right may have been withdrawn while the body arrived.
+        let rights = self.gate.rights(self.caller(), &target.bucket).await?;
+        rights.check_upload(&of.key, &upload.attributes, None, None)?;
+        let part = of.commit(&upload.attributes, verified).await?;
         let mut response = S3Response::new(Body::empty());
         set_version_headers(&mut response.headers, &part.etag, None);
         set_checksum_headers(&mut response.headers, part.checksum.as_ref());

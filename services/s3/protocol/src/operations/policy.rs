@@ -13,6 +13,7 @@ use s3s::{S3Result, s3_error};
 use super::Call;
 use crate::access::POLICY;
 use crate::action::{Action, Resource};
+use crate::cache::await_expiry;
 use crate::error::from_files;
 use crate::keys::KeyError;
 
@@ -55,6 +56,7 @@ impl Call<'_> {
             })?;
         }
         rights.set_document(Action::PutBucketPolicy, POLICY, Some(input.policy.into())).await?;
+        await_expiry().await;
         Ok(Default::default())
     }
 
@@ -63,6 +65,7 @@ impl Call<'_> {
         input: DeleteBucketPolicyInput,
     ) -> S3Result<DeleteBucketPolicyOutput> {
         self.set_document(Action::DeleteBucketPolicy, &input.bucket, POLICY, None).await?;
+        await_expiry().await;
         Ok(Default::default())
     }
 }

@@ -110,8 +110,9 @@ impl Call<'_> {
             let ticket =
                 self.extensions.get().ok_or_else(|| s3_error!(InternalError, "it was not admitted"))?;
             let cipher = self.cipher(customers, &mut bucket, attributes).await?;
+            let permit = || download::Permit::new(self, target, &object);
             response.output =
-                download::body(&bucket, &object, cipher, range, self.gate.options(), ticket).await?;
+                download::body(&bucket, &object, cipher, range, self.gate.options(), ticket, permit).await?;
         }
         Ok(response)
     }

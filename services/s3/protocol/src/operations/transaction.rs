@@ -331,8 +331,8 @@ fn describe((operation, changed): (&Operation, &Changed)) -> Value {
 
 impl Call<'_> {
     pub async fn transaction(&self, target: &Target, mut body: Body) -> S3Result<S3Response<Body>> {
-        let rights = self.gate.rights(self.caller(), &target.bucket).await?;
         let body = body.store_all_limited(MAX_DOCUMENT_BYTES).await.map_err(from_body)?;
+        let rights = self.gate.rights(self.caller(), &target.bucket).await?;
         let steps = parse(&body, self.gate.inline_bytes())?;
         check_unique_names(&body).map_err(|error| s3_error!(InvalidArgument, "{error}"))?;
         if let Some(name) = self.headers.keys().find(|name| name.as_str().starts_with(ENCRYPTION_PREFIX))

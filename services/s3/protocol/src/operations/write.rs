@@ -271,6 +271,11 @@ impl Call<'_> {
         }
         let verified = self.receive(body, destination.sink(0, size, Verifier::new(headers)?)?).await?;
         let (mut bucket, object) = verified.into_object(destination.attributes).await?;
+        // The right may have been withdrawn while the body arrived.
+        let rights = self.gate.rights(self.caller(), name).await?;
+        let write =
+            Write { headers, tags: &object.attributes.tags, condition: Some(&condition), source: None };
+        rights.writing(write).check(Action::PutObject, Resource::Object(key))?;
         let size = object.attributes.size_of(&object.content);
         let mut headers = self.headers_of_new(name, key, size, &object.attributes).await;
         set_checksum_headers(&mut headers, object.attributes.checksum.as_ref());

@@ -2,13 +2,17 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use http::HeaderMap;
+use http::{HeaderMap, Uri};
 
+use crate::text::header;
 use crate::{Connection, Network};
 
 pub struct Source {
     /// The client's address; `None` if a trusted proxy names something that is not one.
     pub address: Option<IpAddr>,
+    /// The peer forwards for another client, but is not a trusted proxy. Its address then says nothing about
+    /// that client.
+    pub is_hidden: bool,
     pub is_tls: bool,
     /// The scheme of the URLs in the answer. Any peer may choose it, because it grants nothing.
     pub scheme: &'static str,
@@ -28,6 +32,8 @@ impl Source {
             address.is_some_and(|it| proxies.iter().any(|proxy| proxy.contains(it)))
         };
         let mut address = connection.peer.map(|peer| peer.to_canonical());
+        let is_hidden = !is_proxy(address)
+            && ["x-forwarded-for", "forwarded", "x-real-ip"].iter().any(|it| headers.contains_key(*it));
         let hops = || items(headers, "x-forwarded-proto").map(|scheme| scheme.eq_ignore_ascii_case("https"));
         let is_tls =
             hops().reduce(|all, hop| all && hop).filter(|_| is_proxy(address)).unwrap_or(connection.is_tls);
@@ -40,14 +46,50 @@ impl Source {
             let parsed = text.parse().or_else(|_| text.parse::<SocketAddr>().map(|it| it.ip()));
             address = parsed.ok().map(|it| it.to_canonical());
         }
-        Source { address, is_tls, scheme: if hops().next().unwrap_or(is_tls) { "https" } else { "http" } }
+        Source {
+            address,
+            is_hidden,
+            is_tls,
+            scheme: if hops().next().unwrap_or(is_tls) { "https" } else { "http" },
+        }
     }
+}
+
+/// Returns true if a browser sends the request for a page that is not on its own machine. A page that has
+/// made its own name lead here (DNS rebinding) sends no `Origin` with a `GET`, but has that name in `host`.
+pub fn is_foreign_page(headers: &HeaderMap, host: &str) -> bool {
+    let is_local = |url: &str| {
+        let url = url.parse::<Uri>().unwrap_or_default();
+        let name = url.host().unwrap_or_default().trim_matches(['[', ']']);
+        name.rsplit('.').next() == Some("localhost") || name.parse().is_ok_and(|it: IpAddr| it.is_loopback())
+    };
+    // A page can replace these headers, but not remove them. Node.js sends one too, but with
+    // `Sec-Fetch-Mode`, which browsers send only to localhost and over TLS.
+    let is_browser = (headers.contains_key("accept-language") && !headers.contains_key("sec-fetch-mode"))
+        || header(headers, "user-agent").is_some_and(|it| it.starts_with("Mozilla/"));
+    header(headers, "origin").is_some_and(|origin| !is_local(origin)) || (is_browser && !is_local(host))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::text::tests::headers;
+
+    #[test]
+    fn only_pages_on_this_machine_are_not_foreign() {
+        for (host, name, value, is_foreign) in [
+            ("127.0.0.1:1", "origin", "http://localhost:3000", false),
+            ("127.0.0.1:1", "origin", "http://[::1]", false),
+            ("127.0.0.1:1", "origin", "https://example.org", true),
+            ("127.0.0.1:1", "origin", "null", true),
+            ("bucket.localhost:1", "user-agent", "Mozilla/5.0", false),
+            ("rebound.example:1", "user-agent", "Mozilla/5.0", true),
+            ("rebound.example:1", "accept-language", "en", true),
+            ("quorate:1", "user-agent", "Boto3/1", false),
+        ] {
+            assert_eq!(is_foreign_page(&headers(&[(name, value)]), host), is_foreign, "{host} {value}");
+        }
+    }
 
     #[test]
     fn only_trusted_proxies_are_believed() {

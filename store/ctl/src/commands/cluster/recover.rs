@@ -53,7 +53,7 @@ impl Recover {
             json["cache_warnings"] = json!(warnings);
             lines.extend(warnings);
         }
-        if !self.apply && !plan.groups.is_empty() {
+        if !(self.apply || plan.groups.is_empty() && plan.lost.is_empty()) {
             let losses = lost_objects(context, &plan).await?;
             json["losses"] = losses.json();
             lines.extend(losses.sentences());
@@ -114,7 +114,7 @@ async fn lost_objects(context: &Context, plan: &pb::RecoverResponse) -> Result<L
             None => Some((name, 0)),
         };
     let buckets = bucket_names(context).await?.into_iter().filter_map(with_replica);
-    Ok(Losses::find(context, buckets.collect()).await)
+    Ok(Losses::find(context, buckets.collect(), &plan.lost).await)
 }
 
 fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {

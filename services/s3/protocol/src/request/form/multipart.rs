@@ -14,6 +14,9 @@ pub const MAX_FIELD_BYTES: usize = 20 << 10;
 /// The maximum size of the fields after the file, which have no effect.
 pub const MAX_TRAILING_BYTES: usize = 1 << 20;
 
+/// The beginnings of the fields that protect an object. After the file they are refused, not ignored.
+const PROTECTIONS: [&str; 2] = ["x-amz-server-side-encryption", "x-amz-object-lock-"];
+
 const MAX_BOUNDARY_BYTES: usize = 256;
 
 pub struct Reader {
@@ -146,8 +149,21 @@ impl Reader {
     pub async fn finish(mut self) -> S3Result {
         let mut bytes = self.buffer.len();
         while bytes <= MAX_TRAILING_BYTES {
+            self.buffer.make_ascii_lowercase();
+            if let Some(name) =
+                PROTECTIONS.iter().find(|it| memmem::find(&self.buffer, it.as_bytes()).is_some())
+            {
+                return Err(s3_error!(
+                    InvalidArgument,
+                    "fields that begin with {name} must precede the file"
+                ));
+            }
+            // Keep what may be the beginning of the longest name.
+            self.buffer.advance(self.buffer.len().saturating_sub(PROTECTIONS[0].len()));
             let Some(piece) = self.body.next().await else { return Ok(()) };
-            bytes += piece.map_err(|_| s3_error!(IncompleteBody))?.len();
+            let piece = piece.map_err(|_| s3_error!(IncompleteBody))?;
+            bytes += piece.len();
+            self.buffer.extend_from_slice(&piece);
         }
         Err(s3_error!(
             InvalidArgument,
