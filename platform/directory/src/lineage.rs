@@ -12,15 +12,17 @@
 //! | is loaded from a snapshot | [`revision_after_loss`] | the member that loads it |
 //! | is rebuilt from one replica | the same | that replica, before the others copy it |
 //! | is the default keyspace of `snapshot restore` | the same | a command, before any client is served |
-//! | is created under a name that was in use | the same | [`LineageChange::NextRevision`] |
+//! | is created under a name that may have been in use | the same | [`LineageChange::NextRevision`] |
 //! | returns from the trash after a successor | the same | a command, before it has its name back |
+//!
+//! A cluster that may have forgotten a deleted keyspace takes every name for one that was in use.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 use quorate_protocol::layout;
 
-use crate::{Directory, GroupKind, MAX_KEYSPACES};
+use crate::{Directory, FIRST_GROUP, GroupKind, MAX_KEYSPACES};
 
 /// 2026-01-01 in microseconds since the Unix epoch. Counted from there, revisions stay below 2^53, which
 /// JSON's readers keep exactly, for more than 280 years.
@@ -50,12 +52,15 @@ pub struct Lineage {
     /// The keyspace that was last deleted under each name, by the hash of the name. The oldest are forgotten
     /// beyond [`MAX_KEYSPACES`].
     deleted: BTreeMap<u64, Predecessor>,
+    /// True if `deleted` may lack a name: one that did not fit, or that was deleted below level 8.
+    has_forgotten: bool,
     /// The revisions at which keyspaces were founded, by id, unless that was 1.
     first_revisions: BTreeMap<u32, i64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Predecessor {
+    /// 0 if the keyspace is forgotten.
     id: u32,
     next_revision: i64,
 }
@@ -65,11 +70,11 @@ pub enum LineageChange {
     /// Gives the cluster this identity, unless it has one. A cluster that gets it and whose trash is off also
     /// gets this retention.
     Identify { cluster: u64, trash_retention_ms: u64 },
-    /// Sets the revision at which the next keyspace with the name of a deleted one is founded.
+    /// Sets the revision at which the next keyspace of this name is founded.
     NextRevision { name: String, revision: i64 },
 }
 
-layout!(struct Lineage { cluster, restored_revision, deleted, first_revisions });
+layout!(struct Lineage { cluster, restored_revision, deleted, has_forgotten, first_revisions });
 layout!(struct Predecessor { id, next_revision });
 layout!(enum LineageChange "lineage: unknown change" {
     1 => Identify { cluster, trash_retention_ms },
@@ -88,9 +93,9 @@ impl Lineage {
         Lineage { restored_revision: revision, ..Lineage::default() }
     }
 
-    /// Returns the id of the keyspace that was last deleted under this name.
-    pub fn last_deleted(&self, name: &str) -> Option<u32> {
-        self.deleted.get(&hash(name)).map(|predecessor| predecessor.id)
+    /// Returns false only if this directory has never had a deleted keyspace of this name.
+    pub fn has_predecessor(&self, name: &str) -> bool {
+        self.has_forgotten || self.deleted.contains_key(&hash(name))
     }
 
     /// Returns the revision at which a group is founded, unless that is 1.
@@ -98,20 +103,27 @@ impl Lineage {
         self.first_revisions.get(&id).copied()
     }
 
-    /// Below level 8 nothing is recorded, because members of earlier releases must have the same state.
     pub(crate) fn record_deletion(&mut self, name: &str, id: u32) {
+        self.record(name, Predecessor { id, next_revision: 1 });
+    }
+
+    /// Below level 8 nothing is recorded, because members of earlier releases must have the same state.
+    fn record(&mut self, name: &str, predecessor: Predecessor) {
         if self.cluster == 0
             || GroupKind::of(name) != GroupKind::Keyspace
             || crate::original_name(name) != name
         {
             return;
         }
+        // A name with a recent `next_revision` stays, because its keyspace is about to be created.
         if self.deleted.len() >= MAX_KEYSPACES
-            && let Some((&oldest, _)) = self.deleted.iter().min_by_key(|(_, predecessor)| predecessor.id)
+            && !self.deleted.contains_key(&hash(name))
+            && let Some((&oldest, _)) = self.deleted.iter().min_by_key(|(_, it)| (it.next_revision, it.id))
         {
             self.deleted.remove(&oldest);
+            self.has_forgotten = true;
         }
-        self.deleted.insert(hash(name), Predecessor { id, next_revision: 1 });
+        self.deleted.insert(hash(name), predecessor);
     }
 
     pub(crate) fn record_creation(&mut self, name: &str, id: u32) {
@@ -131,22 +143,33 @@ impl Directory {
         self.lineage = lineage;
     }
 
-    /// Returns true if another keyspace has had the name of the keyspace `id` since that was deleted.
+    /// Returns true if another keyspace may have had the name of the keyspace `id` since that was deleted.
     pub fn has_successor(&self, name: &str, id: u32) -> bool {
-        self.keyspace(name).is_some() || self.lineage.last_deleted(name).is_some_and(|last| last != id)
+        let last = self.lineage.deleted.get(&hash(name));
+        self.keyspace(name).is_some() || last.is_none_or(|last| last.id != id)
+    }
+
+    /// Returns true if a keyspace is in the trash, or if a group of any kind is gone.
+    fn has_deletions(&self) -> bool {
+        let kept = self
+            .iter()
+            .filter(|(name, entry)| GroupKind::of(name) != GroupKind::Keyspace || !self.is_trashed(entry.id));
+        kept.count() < self.last_id.saturating_sub(FIRST_GROUP) as usize
     }
 
     pub(crate) fn change_lineage(&mut self, change: &LineageChange) {
         match *change {
             LineageChange::Identify { cluster, trash_retention_ms } if self.lineage.cluster == 0 => {
                 self.lineage.cluster = cluster;
+                self.lineage.has_forgotten = self.has_deletions();
                 if self.administration.trash_retention_ms == 0 {
                     self.administration.trash_retention_ms = trash_retention_ms;
                 }
             }
             LineageChange::Identify { .. } => {}
             LineageChange::NextRevision { ref name, revision } => {
-                self.lineage.deleted.entry(hash(name)).and_modify(|it| it.next_revision = revision);
+                let id = self.lineage.deleted.get(&hash(name)).map_or(0, |predecessor| predecessor.id);
+                self.lineage.record(name, Predecessor { id, next_revision: revision });
             }
         }
     }
@@ -231,5 +254,40 @@ mod tests {
         apply(directory, DirectoryChange::Delete { name: "a".into() });
         assert!(directory.has_successor("a", first));
         assert_eq!(directory.lineage().first_revision(second), None);
+    }
+
+    #[test]
+    fn every_name_has_a_predecessor_after_a_deletion_below_level_8() {
+        let to_trash = |id| DirectoryChange::Trash(TrashChange::Delete { id, deletion: Deletion::default() });
+        let mut before = Directory::default();
+        let id = create(&mut before, 1);
+        for deletion in [None, Some(to_trash(id)), Some(DirectoryChange::Remove { id })] {
+            let directory = &mut before.clone();
+            let is_deleted = deletion.map(|change| apply(directory, change)).is_some();
+            identify(directory, 5);
+            assert_eq!(directory.lineage().has_predecessor("b"), is_deleted);
+            if is_deleted {
+                assert!(directory.has_successor("a", id));
+                let next = create(directory, 70);
+                assert_eq!(directory.lineage().first_revision(next), Some(70));
+            }
+        }
+    }
+
+    #[test]
+    fn a_name_that_did_not_fit_still_has_a_predecessor() {
+        let directory = &mut Directory::default();
+        identify(directory, 5);
+        directory.lineage.record_deletion("a", 2);
+        for id in (3..).take(MAX_KEYSPACES) {
+            assert!(!directory.lineage().has_predecessor("new"));
+            directory.lineage.record_deletion(&alloc::format!("k{id}"), id);
+        }
+        assert!(directory.lineage().has_predecessor("a"));
+        directory.change_lineage(&LineageChange::NextRevision { name: "a".into(), revision: 70 });
+        directory.lineage.record_deletion("b", 20_000);
+        directory.lineage.record_creation("a", 20_001);
+        assert_eq!(directory.lineage().first_revision(20_001), Some(70));
+        assert_eq!(directory.lineage.deleted.len(), MAX_KEYSPACES);
     }
 }

@@ -31,7 +31,7 @@ pub struct Meta {
     pub applied_ballot: (u64, u64),
     /// The store's current revision; 1 for a new store.
     pub revision: i64,
-    /// The revision before the first write. It is 1 unless a deleted keyspace had this one's name.
+    /// The revision before the first write. It is 1 unless another keyspace may have had this one's name.
     pub first_revision: i64,
     /// The revision of the last compaction; -1 before the first, as in etcd.
     pub compact_revision: i64,

@@ -2,10 +2,10 @@
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::quorate::{KeyspaceCreateRequest, KeyspaceLoadRequest};
-use quorate_harness::{Cluster, TIMEOUT, raw, run_async, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, raw, run_async, wait_until};
 use serde_json::Value;
 
-use crate::common::{program, setup, start};
+use crate::common::{ok, program, refused, setup, start};
 use crate::released::{folder, program_of};
 
 fn run(cluster: &Cluster, at: usize, line: &str) -> String {
@@ -211,6 +211,62 @@ fn a_restored_cluster_skips_once_no_member_of_0_5_answers_although_a_lease_has_e
     target.restart(1);
     target.await_ready(0);
     assert_beyond(&target, 0, "default", seen);
+}
+
+fn start_release_0_5(release: &std::path::Path, home: &std::path::Path) -> Cluster {
+    Cluster::start(Setup { level: Some(7), ..Setup::new(program_of(release, home), 1) })
+}
+
+#[test]
+fn a_keyspace_goes_on_beyond_one_that_was_deleted_before_the_upgrade() {
+    let Some(release) = folder("-0.5") else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut cluster = start_release_0_5(&release, directory.path());
+    run(&cluster, 0, "keyspace create t");
+    let seen = write(&cluster, 0, "t")[1];
+    run(&cluster, 0, "keyspace delete t");
+    cluster.stop(0);
+    cluster.set_binary(0, program().as_ref());
+    cluster.restart(0);
+    cluster.member_mut(0).says("the cluster is at level 8");
+    run(&cluster, 0, "keyspace create t");
+    assert_beyond(&cluster, 0, "t", seen);
+}
+
+#[test]
+fn a_keyspace_goes_on_beyond_one_that_the_backup_lacks() {
+    let [source, target] = [1, 1].map(start);
+    let folder = path(&source, "backups");
+    for line in [&format!("backup {folder}"), "keyspace create t"] {
+        run(&source, 0, line);
+    }
+    let seen = write(&source, 0, "t")[1];
+    for line in [&format!("restore {folder}"), "keyspace create t"] {
+        run(&target, 0, line);
+    }
+    assert_beyond(&target, 0, "t", seen);
+}
+
+#[test]
+fn a_member_of_release_0_5_loads_nothing_unless_the_operator_chooses_the_revisions() {
+    let Some(release) = folder("-0.5") else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let cluster = start_release_0_5(&release, directory.path());
+    let [file, folder] = ["saved.db", "backups"].map(|name| path(&cluster, name));
+    for line in ["put saved 1", "keyspace create t", &format!("snapshot save {file}")] {
+        run(&cluster, 0, line);
+    }
+    run(&cluster, 0, &format!("backup {folder}"));
+    let endpoint = format!("--endpoints={}", cluster.endpoint(0));
+    for (words, flag) in [
+        (["keyspace", "load", "t", &file], "--keep-history"),
+        (["keyspace", "create", "u", &format!("--snapshot={file}")], "--keep-history"),
+        (["restore", &folder, "--only=default", "--as=v"], "--bump-revision=1000"),
+    ] {
+        let said = refused(&[&words[..], &[&endpoint]].concat(), 1);
+        assert!(said.contains("could use revisions twice"), "{said}");
+        ok(&[&words[..], &[&endpoint, flag]].concat());
+    }
 }
 
 /// Returns a cluster whose member 0 is down and lacks the last writes, and whose others are lost.

@@ -28,6 +28,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+mod continuation;
 pub mod database;
 pub mod export;
 pub mod import;
@@ -35,6 +36,7 @@ pub mod load;
 pub mod page;
 pub mod tree;
 
+pub use continuation::Continuation;
 pub use export::{FilePlan, measure, write};
 pub use import::{Revisions, read};
 pub use load::commands;

@@ -36,8 +36,8 @@ enum Action {
         /// Fill the new keyspace from this etcd or Quorate snapshot
         #[arg(long, value_name = "FILE")]
         snapshot: Option<PathBuf>,
-        /// Skip no revisions: continue at those of the snapshot, or of a later `follow`, even under a deleted
-        /// keyspace's name
+        /// Skip no revisions: continue at those of the snapshot, or of a later `follow`, even if another
+        /// keyspace has had the name
         #[arg(long)]
         keep_history: bool,
     },
@@ -77,8 +77,10 @@ enum Action {
     /// Delete a keyspace and all its data; the trash keeps it for a while
     Delete {
         name: String,
-        #[command(flatten)]
-        force: Force,
+        /// Without a trash, delete it even if that aborts its transactions with other keyspaces or topics,
+        /// which may have been acknowledged
+        #[arg(long)]
+        force: bool,
     },
     /// List the transactions across keyspaces that are still waiting to be committed or aborted
     InDoubt,
@@ -119,6 +121,9 @@ async fn create(
     snapshot: Option<PathBuf>,
 ) -> Result<(), ClientError> {
     let file = snapshot.as_deref().map(load::open).transpose()?;
+    if file.is_some() && !request.keep_history {
+        load::check_level(&context.client).await?;
+    }
     let name = &request.name;
     let mut created = context.client.write(&request).await?.keyspace;
     if let Some(file) = file {
@@ -140,8 +145,12 @@ impl Keyspaces {
                 create(context, request, snapshot).await
             }
             Action::Load { name, file, keep_history } => {
-                let revision =
-                    load::file(&client.with_keyspace(&name)?, load::open(&file)?, keep_history).await?;
+                let file = load::open(&file)?;
+                let client = client.with_keyspace(&name)?;
+                if !keep_history {
+                    load::check_level(&client).await?;
+                }
+                let revision = load::file(&client, file, keep_history).await?;
                 let text = format!("Keyspace {name} loaded, at revision {revision}\n");
                 context.output.show(&json!({ "name": name, "revision": revision }), text)
             }
@@ -167,7 +176,8 @@ impl Keyspaces {
             Action::InDoubt => in_doubt(context).await,
             Action::Delete { name, force } => {
                 let text = format!("Keyspace {name} deleted\n");
-                force.client(context).write(&pb::KeyspaceDeleteRequest { name: name.clone() }).await?;
+                let request = pb::KeyspaceDeleteRequest { name: name.clone() };
+                Force { force }.client(context).write(&request).await?;
                 context.explain_undo("keyspace", &name).await;
                 context.output.show(&json!({}), text)
             }
@@ -285,8 +295,9 @@ fn row(keyspace: &pb::Keyspace, names: &Names) -> Vec<String> {
         unless_0(settings.quota_bytes, format_quota(settings.quota_bytes)),
         unless_0(keyspace.leader, names.of(keyspace.leader)),
         replicas(names, &keyspace.replicas, &keyspace.joining, &keyspace.leaving),
-        keyspace.revision.to_string(),
-        bytes(keyspace.in_use_bytes),
+        // The revision is 0 if no replica has answered.
+        unless_0(keyspace.revision as u64, keyspace.revision.to_string()),
+        unless_0(keyspace.revision as u64, bytes(keyspace.in_use_bytes)),
         access_name(keyspace),
     ]
 }

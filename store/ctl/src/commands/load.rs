@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorate_api::levels;
+use quorate_api::proto::etcdserverpb::StatusRequest;
 use quorate_api::proto::quorate as pb;
 use quorate_client::{Client, ClientError, Connection, Responses};
 
@@ -17,6 +19,10 @@ const BLOB_BYTES: usize = 64 << 10;
 
 /// The interval between progress reports on a terminal.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a new cluster may take to reach its level, and how often it is asked.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+const LEVEL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An ongoing transfer of a snapshot into a keyspace.
 pub(super) struct Load {
@@ -38,6 +44,32 @@ pub(super) fn open(path: &Path) -> Result<Snapshot, ClientError> {
     let file =
         File::open(path).map_err(|error| ClientError::Io { what: path.display().to_string(), error })?;
     Ok(Snapshot { file, path: path.to_owned() })
+}
+
+/// Fails unless every member skips revisions when it loads a snapshot. Any of them may get the call, and a
+/// keyspace can be loaded only once.
+pub(super) async fn check_level(client: &Client) -> Result<(), ClientError> {
+    let client = client.without_end();
+    let begun = Instant::now();
+    loop {
+        let status = client.read(&StatusRequest {}).await?;
+        if status.level >= levels::LINEAGE {
+            return Ok(());
+        }
+        if status.max_level < levels::LINEAGE || begun.elapsed() > LEVEL_TIMEOUT {
+            return Err(too_low(status.level, "--keep-history"));
+        }
+        tokio::time::sleep(LEVEL_INTERVAL).await;
+    }
+}
+
+/// Returns the refusal of a load below level 8. `flags` are those that would allow it.
+pub(super) fn too_low(level: u32, flags: &str) -> ClientError {
+    ClientError::Input(format!(
+        "a cluster at level {level} could use revisions twice: raise it to {} (see `quorate upgrade`), or \
+         accept that with {flags}",
+        levels::LINEAGE
+    ))
 }
 
 /// Loads a file into the client's keyspace. Returns the keyspace's resulting revision.

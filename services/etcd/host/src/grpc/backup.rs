@@ -13,12 +13,12 @@ use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_kv::{Load, Loaded, Principal, Record, Revision, State, Storage};
-use quorate_snapshot::SnapshotError;
+use quorate_snapshot::{Continuation, SnapshotError};
 use tonic::{Status, Streaming};
 
-use super::admission::Caller;
+use super::admission::{Caller, Service};
 pub use super::load::LoadStream;
-use super::load::{self, IfWritten, Revisions};
+use super::load::{self, IfWritten};
 use super::needs::Need;
 use super::snapshot;
 use crate::keyspace::KeyspaceReplica;
@@ -41,6 +41,22 @@ pub fn check_root(caller: &Caller<'_>) -> Result<(), ApiError> {
     caller.check(Need::Root)
 }
 
+/// Returns a check that `caller` may still read all of `group`. A snapshot can wait long for its turn, and
+/// then has what was written after a login was set, or a right withdrawn.
+pub(super) fn recheck(
+    caller: &Caller<'_>,
+    group: &Arc<KeyspaceReplica>,
+) -> impl FnOnce() -> Result<(), ApiError> + use<> {
+    let service = Service::new(Arc::clone(caller.as_node()));
+    let admission = caller.admission().clone();
+    let passes_login = admission.is_cleared || Arc::ptr_eq(caller.as_node(), group);
+    let group = Arc::clone(group);
+    move || {
+        service.resume(admission).check(Need::Root)?;
+        (passes_login || !group.authenticator.is_enabled()).then_some(()).ok_or(ApiError::NeedsAdminToken)
+    }
+}
+
 /// Streams a snapshot of the keyspace that includes every write acknowledged before the call.
 ///
 /// # Errors
@@ -49,7 +65,9 @@ pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Resul
     check_root(caller)?;
     keyspace.confirm_read_by(keyspace.replica.deadline(None)).await?;
     caller.check_login(keyspace.replica.id).await?;
-    Ok(snapshot::begin(keyspace).map_ok(|part| pb::KeyspaceSaveResponse { blob: part.blob }).boxed())
+    Ok(snapshot::begin(keyspace, recheck(caller, keyspace))
+        .map_ok(|part| pb::KeyspaceSaveResponse { blob: part.blob })
+        .boxed())
 }
 
 /// Loads a snapshot into a keyspace that has never been written, or confirms that the keyspace already has
@@ -67,7 +85,7 @@ pub async fn restore(
     let bump = i64::try_from(first.bump_revision).ok().filter(|bump| *bump <= MAX_BUMP);
     let bump =
         bump.ok_or_else(|| Status::invalid_argument("quorate: a revision can rise by 2^60 at most"))?;
-    let revisions = Revisions::new(first.keep_history, bump);
+    let revisions = Continuation::new(first.keep_history, bump);
     let parts = futures_util::stream::iter([Ok(first)]).chain(parts).map_ok(|part| part.blob).boxed();
     Ok(load::spawn(keyspace, Principal::Node, parts, IfWritten::Compare, revisions))
 }

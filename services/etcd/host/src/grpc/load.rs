@@ -15,9 +15,9 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_kv::{Command, Load, Principal, ROOT, Revision, Secret, levels, revision_after_loss};
+use quorate_kv::{Command, Load, Principal, ROOT, Revision, Secret, levels};
 use quorate_node::replica::ticks::wall_us;
-use quorate_snapshot::SnapshotError;
+use quorate_snapshot::{Continuation, SnapshotError};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Sender};
 use tokio_stream::wrappers::ReceiverStream;
@@ -55,38 +55,12 @@ pub enum IfWritten {
     Compare,
 }
 
-/// Where a loaded keyspace continues.
-#[derive(Clone, Copy)]
-pub enum Revisions {
-    /// At the snapshot's revision.
-    Kept,
-    /// Above all that clients may have seen, and at least this much above the snapshot's.
-    Skipped { least: i64 },
-}
-
-impl Revisions {
-    pub fn new(keeps_history: bool, least: i64) -> Self {
-        if keeps_history { Revisions::Kept } else { Revisions::Skipped { least } }
-    }
-
-    /// Raises the revision at which a load ends, and marks all earlier ones as compacted. Watchers then read
-    /// again, instead of waiting for revisions that they have seen before.
-    fn apply_to(self, mut load: Load, first_revision: i64) -> Load {
-        if let (Load::Finish(loaded), Revisions::Skipped { least }) = (&mut load, self) {
-            let asked = loaded.revision.saturating_add(least);
-            loaded.revision = revision_after_loss(loaded.revision.max(first_revision), wall_us()).max(asked);
-            loaded.compact_revision = loaded.revision;
-        }
-        load
-    }
-}
-
 struct Loading {
     group: Arc<KeyspaceReplica>,
     principal: Principal,
     answers: Sender<Result<pb::KeyspaceLoadResponse, Status>>,
     records: u64,
-    revisions: Revisions,
+    revisions: Continuation,
 }
 
 /// Returns a load command without records. Applying it discards the data of any unfinished load.
@@ -105,7 +79,7 @@ pub async fn begin(
     let principal = caller.principal()?.clone();
     caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;
     let first = caller.patiently(parts.message()).await??.unwrap_or_default();
-    let revisions = Revisions::new(first.keep_history, 0);
+    let revisions = Continuation::new(first.keep_history, 0);
     let parts = futures_util::stream::iter([Ok(first)]).chain(parts).map_ok(|part| part.blob).boxed();
     Ok(spawn(caller.as_node(), principal, parts, IfWritten::Refuse, revisions))
 }
@@ -115,7 +89,7 @@ pub fn spawn(
     principal: Principal,
     parts: Parts,
     if_written: IfWritten,
-    revisions: Revisions,
+    revisions: Continuation,
 ) -> LoadStream {
     let (answers, stream) = mpsc::channel(MAX_UNREAD);
     let mut loading = Loading { group: Arc::clone(group), principal, answers, records: 0, revisions };
@@ -156,16 +130,16 @@ impl Loading {
             result => result?,
         }
         let first_revision = self.group.state.read().meta().first_revision;
-        if first_revision > 1 && matches!(self.revisions, Revisions::Kept) {
+        if first_revision > 1 && matches!(self.revisions, Continuation::Kept) {
             return Err(Status::failed_precondition(
-                "quorate: the keyspace begins above the revisions of a deleted one: delete it, and create it with \
-                 --keep-history",
+                "quorate: the keyspace begins above the revisions that an earlier one may have had: delete it, \
+                 and create it with --keep-history",
             ));
         }
         let file = self.receive(parts)?;
         let mut refused = None;
         let loaded = quorate_snapshot::commands(file, Path::new("what was sent"), &mut |load| {
-            self.load(self.revisions.apply_to(load, first_revision)).map_err(|error| {
+            self.load(self.revisions.apply_to(load, first_revision, wall_us())).map_err(|error| {
                 refused = Some(error);
                 SnapshotError::Refused
             })

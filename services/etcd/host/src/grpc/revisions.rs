@@ -1,11 +1,13 @@
-//! Keeps a keyspace from using the revisions of another that had its name: see
-//! [`revision_after_loss`].
+//! Keeps a keyspace from using the revisions of another that had its name: see [`revision_after_loss`].
 
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use quorate_admin::trash::await_default;
 use quorate_api::ApiError;
-use quorate_kv::{Command, DirectoryChange, LineageChange, levels, revision_after_loss};
+use quorate_kv::{
+    BLIND_REVISION_STEP, Command, DirectoryChange, LineageChange, levels, original_name, revision_after_loss,
+};
 use quorate_node::replica::apply::KindHost;
 use quorate_node::replica::ticks::wall_us;
 use quorate_protocol::NodeId;
@@ -20,7 +22,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Caller<'_> {
-    /// Sets the revision at which the next keyspace of this name is founded, if a deleted one had the name.
+    /// Sets the revision at which the next keyspace of this name is founded, if another may have had it.
     ///
     /// # Errors
     /// Fails if the first group has no majority. Fails if the name is in use, because the keyspace that has
@@ -29,13 +31,15 @@ impl Caller<'_> {
         if self.as_node().node.level.get() < levels::LINEAGE {
             return Ok(());
         }
+        await_default(&self.as_node().cluster).await?;
         self.confirm_read().await?;
         let directory = self.as_node().cluster.directory();
         if directory.keyspace(name).is_some() {
             return Err(ApiError::KeyspaceExists);
         }
-        if let Some(last) = directory.lineage().last_deleted(name) {
-            let revision = if keeps_history { 1 } else { self.revision_after(&[last]).await };
+        // A first group that has skipped revisions was restored or recovered, and may lack whole keyspaces.
+        if directory.lineage().has_predecessor(name) || self.revision() >= BLIND_REVISION_STEP {
+            let revision = if keeps_history { 1 } else { self.revision_after(name).await };
             let change =
                 DirectoryChange::Lineage(LineageChange::NextRevision { name: name.into(), revision });
             self.propose(&Command::Keyspace(change)).await?.outcome?;
@@ -53,8 +57,7 @@ impl Caller<'_> {
         if cluster.node.level.get() < levels::LINEAGE || !directory.has_successor(name, id) {
             return Ok(());
         }
-        let successor = directory.keyspace(name).map(|it| it.id).or(directory.lineage().last_deleted(name));
-        let to = self.revision_after(&Vec::from_iter(successor.into_iter().chain([id]))).await;
+        let to = self.revision_after(name).await;
         let deadline = Instant::now() + SKIP_TIMEOUT;
         while Instant::now() < deadline {
             if self.highest_revision(&[id], PeerRequest::SkipRevisions { to }).await >= to {
@@ -65,10 +68,13 @@ impl Caller<'_> {
         Err(Status::unavailable("quorate: the keyspace has no majority, so it stays in the trash"))
     }
 
-    /// Returns a revision beyond all of these keyspaces. They can be ahead of this member's clock, which must
-    /// be enough only for those that are gone or do not answer.
-    async fn revision_after(&self, ids: &[u32]) -> i64 {
-        revision_after_loss(self.highest_revision(ids, PeerRequest::Keyspace).await, wall_us())
+    /// Returns a revision beyond those of all keyspaces that have or had this name. They can be ahead of this
+    /// member's clock, which must be enough only for those that are gone or do not answer.
+    async fn revision_after(&self, name: &str) -> i64 {
+        let directory = self.as_node().cluster.directory();
+        let namesakes = directory.iter().filter(|(full_name, _)| original_name(full_name) == name);
+        let ids = Vec::from_iter(namesakes.map(|(_, entry)| entry.id));
+        revision_after_loss(self.highest_revision(&ids, PeerRequest::Keyspace).await, wall_us())
     }
 
     /// Sends a request to all replicas of these keyspaces, and returns the highest revision in their answers.

@@ -2,7 +2,6 @@
 //! loads the snapshot, and then gives the keyspace its settings.
 
 use std::io::Read;
-use std::sync::OnceLock;
 
 use bytes::Bytes;
 use quorate_api::levels;
@@ -14,10 +13,9 @@ use quorate_backup::{Group, Kind, Location, Result, Run, Task, failed, sealed};
 use quorate_cli::incomplete;
 use quorate_client::{ClientError, Connection};
 
-const DEFAULT_KEYSPACE: &str = "default";
+use crate::commands::load::too_low;
 
-/// Members of release 0.5 raise a revision only by the number that they are given.
-const BUMP_BELOW_LEVEL_8: u64 = 1_000_000_000;
+const DEFAULT_KEYSPACE: &str = "default";
 
 const PART_BYTES: usize = 256 << 10;
 
@@ -34,9 +32,6 @@ pub struct KeyspaceBackup {
     /// Raise the revision of every restored keyspace by at least this number
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(..1 << 61))]
     bump_revision: Option<u64>,
-    /// The cluster's level when the restore began.
-    #[arg(skip)]
-    level: OnceLock<u32>,
 }
 
 impl Kind for KeyspaceBackup {
@@ -64,7 +59,8 @@ impl Kind for KeyspaceBackup {
         run.session.retry(|connection| save(run, &connection.to_keyspace(group.name)?, file)).map(Some)
     }
 
-    /// An older member would keep the revisions, and a keyspace can be loaded only once.
+    /// Members of release 0.5 raise a revision only by the number that they are given, and older ones not at
+    /// all. A keyspace can be loaded only once.
     fn check_restore(&self, session: &Session, names: &[&str]) -> Result<()> {
         if self.keep_history || names.is_empty() {
             return Ok(());
@@ -72,19 +68,17 @@ impl Kind for KeyspaceBackup {
         // This call waits until a new cluster has set its level.
         session.plan()?;
         let level = session.call(&StatusRequest {})?.level;
-        if *self.level.get_or_init(|| level) < levels::REVISION_BUMP {
-            return Err(ClientError::Input(format!(
-                "a cluster at level {level} would use revisions twice: see `quorate upgrade`, or --keep-history"
-            )));
+        match level {
+            levels::LINEAGE.. => Ok(()),
+            levels::REVISION_BUMP if self.bump_revision > Some(0) => Ok(()),
+            levels::REVISION_BUMP => Err(too_low(level, "--bump-revision NUMBER or --keep-history")),
+            _ => Err(too_low(level, "--keep-history")),
         }
-        Ok(())
     }
 
     fn restore(&self, task: &Task<'_>) -> Result<()> {
         let Some(Saved::Keyspace(saved)) = task.group.saved.kind else { return Err(incomplete("settings")) };
-        let is_mixed = self.level.get().is_some_and(|level| *level < levels::LINEAGE);
-        let least = if is_mixed { BUMP_BELOW_LEVEL_8 } else { 0 };
-        let bump_revision = self.bump_revision.unwrap_or(0).max(least);
+        let bump_revision = self.bump_revision.unwrap_or(0);
         let first =
             pb::KeyspaceRestoreRequest { blob: Bytes::new(), bump_revision, keep_history: self.keep_history };
         restore(task, saved, &first)?;
