@@ -32,11 +32,7 @@ pub enum Guard {
 }
 
 pub fn is_forced<T>(request: &Request<T>) -> bool {
-    has_force(request.metadata().as_ref())
-}
-
-pub(crate) fn has_force(headers: &http::HeaderMap) -> bool {
-    headers.get(FORCE).is_some_and(|value| value == "true")
+    request.metadata().as_ref().get(FORCE).is_some_and(|value| value == "true")
 }
 
 /// Names the members whose absence has caused a refusal.

@@ -7,12 +7,11 @@ use quorate_kv::DirectoryEntry;
 use quorate_node::Cluster;
 use tonic::Status;
 
-use crate::guards::has_force;
 use crate::route::{Route, Withdrawal};
 
 /// Serves a call of the default keyspace with `dispatch`. If its route withdraws something, a success waits
-/// for [`Cluster::enforce`], and becomes `Aborted` if that fails. A forced call concerns no group: its caller
-/// has accepted that members are absent.
+/// for [`Cluster::enforce`], and becomes `Aborted` if that fails. That holds for a forced call, too: forcing
+/// overrides a refusal to make the change, and the change is made either way.
 pub fn enforced(
     cluster: &Arc<Cluster>,
     route: &Route,
@@ -21,7 +20,6 @@ pub fn enforced(
 ) -> ResponseFuture {
     let Some(withdrawal) = route.withdrawal else { return dispatch(call) };
     let cluster = Arc::clone(cluster);
-    let is_forced = has_force(call.request.headers());
     let before = cluster.directory();
     let response = dispatch(call);
     Box::pin(async move {
@@ -34,9 +32,7 @@ pub fn enforced(
             after.get(name).is_none_or(|now| now.id != entry.id || now.settings != entry.settings)
         };
         let is_concerned = |(name, entry): &(&str, &DirectoryEntry)| {
-            !is_forced
-                && !before.is_trashed(entry.id)
-                && (withdrawal == Withdrawal::Rights || has_changed(name, entry))
+            !before.is_trashed(entry.id) && (withdrawal == Withdrawal::Rights || has_changed(name, entry))
         };
         let concerned = Vec::from_iter(before.iter().filter(is_concerned));
         match cluster.enforce(concerned).await {

@@ -115,6 +115,19 @@ fn a_deletion_that_has_waited_spares_a_new_keyspace_of_the_same_name() {
     cluster.ok(0, &["keyspace", "show", "k"]);
 }
 
+#[test]
+fn a_forced_deletion_fails_while_the_keyspace_may_still_take_writes() {
+    let mut cluster = crate::common::start(3);
+    cluster.ok(0, &["keyspace", "create", "k", "--replicas=1"]);
+    cluster.ok(0, &["keyspace", "move", "k", "m2"]);
+    cluster.kill(2);
+    cluster.await_write(&[0]);
+    let output = cluster.run(&[0], &["keyspace", "delete", "k", "--force", "--command-timeout=30s"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("is not yet in effect for k"), "{output:?}");
+    assert!(cluster.ok(0, &["trash", "list"]).contains("keyspace/k"));
+}
+
 mod long {
     use super::*;
 

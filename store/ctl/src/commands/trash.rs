@@ -49,8 +49,10 @@ enum Action {
         /// Delete everything in the trash
         #[arg(long, conflicts_with_all = ["item", "id"])]
         all: bool,
-        #[command(flatten)]
-        force: Force,
+        /// Delete a keyspace even if that aborts its transactions with other keyspaces or topics, which may
+        /// have been acknowledged
+        #[arg(long)]
+        force: bool,
     },
     /// Show or set how long future deletions can be undone
     Retention {
@@ -110,7 +112,7 @@ impl Action {
                     Some(item) => vec![find(&trash.items, &item, id)?.clone()],
                     None => trash.items.into_iter().filter(|item| item.state != "restoring").collect(),
                 };
-                purge(&force.client(context), &items).await?;
+                purge(&Force { force }.client(context), &items).await?;
                 let text = format!("Permanently deleted {}\n", counted(items.len() as u64, "item"));
                 context.output.show(&json!({ "items": Vec::from_iter(items.iter().map(in_json)) }), text)
             }
