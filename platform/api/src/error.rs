@@ -62,6 +62,8 @@ errors! {
     InvalidClientApiVersion: InvalidArgument, "etcdserver: invalid client api version";
     /// The request has an unknown sort order or sort target.
     InvalidSortOption: InvalidArgument, "etcdserver: invalid sort option";
+    InvalidCompare: InvalidArgument,
+        "quorate: a comparison has an unknown result or target, or the operand of another target";
     /// The write, encoded, is larger than `--max-request-bytes`.
     RequestTooLarge: InvalidArgument, "etcdserver: request is too large";
     Compacted: OutOfRange, "etcdserver: mvcc: required revision has been compacted";
@@ -280,6 +282,7 @@ impl From<quorate_kv::Error> for ApiError {
             Error::LeaseExists => ApiError::LeaseExists,
             Error::LeaseTtlTooLarge => ApiError::LeaseTtlTooLarge,
             Error::InvalidSort => ApiError::InvalidSortOption,
+            Error::InvalidCompare => ApiError::InvalidCompare,
             Error::MemberNotFound => ApiError::MemberNotFound,
             Error::MemberExists => ApiError::MemberExists,
             Error::BadMemberUrls => ApiError::BadMemberUrls,

@@ -27,6 +27,8 @@ pub enum Error {
     LeaseTtlTooLarge,
     /// The sort order or target is unknown.
     InvalidSort,
+    /// A comparison has an unknown operator or target, or the operand of another target.
+    InvalidCompare,
     /// No such member, or it was removed.
     MemberNotFound,
     MemberExists,
@@ -98,6 +100,7 @@ impl fmt::Display for Error {
             Error::LeaseExists => "the lease already exists",
             Error::LeaseTtlTooLarge => "the lease's time to live is too large",
             Error::InvalidSort => "the sort order or target is unknown",
+            Error::InvalidCompare => "the comparison is invalid",
             Error::MemberNotFound => "the member does not exist (any more)",
             Error::MemberExists => "the member's id is taken",
             Error::BadMemberUrls => "a member needs peer URLs",

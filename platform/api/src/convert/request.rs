@@ -1,8 +1,7 @@
 //! Converts request messages into the state machine's commands.
 //!
-//! The rules come from the field comments in etcd's `rpc.proto`. Comparisons in transactions follow the
-//! observed behaviour of etcd's function `applyCompare`: if a comparison names one field but has an operand
-//! for another field, the operand counts as zero or empty.
+//! The rules come from the field comments in etcd's `rpc.proto`. Unlike etcd's function `applyCompare`,
+//! which guesses, the conversion refuses a comparison that has no meaning: a guard must not hold by mistake.
 
 use bytes::Bytes;
 use quorate_kv::{
@@ -91,7 +90,7 @@ impl TryFrom<pb::TxnRequest> for Txn {
     fn try_from(request: pb::TxnRequest) -> Result<Txn, Error> {
         let ops = |ops: Vec<pb::RequestOp>| ops.into_iter().map(Op::try_from).collect::<Result<_, _>>();
         Ok(Txn {
-            compare: request.compare.into_iter().map(Compare::from).collect(),
+            compare: request.compare.into_iter().map(Compare::try_from).collect::<Result<_, _>>()?,
             success: ops(request.success)?,
             failure: ops(request.failure)?,
         })
@@ -112,42 +111,46 @@ impl TryFrom<pb::RequestOp> for Op {
     }
 }
 
-impl From<pb::Compare> for Compare {
-    fn from(compare: pb::Compare) -> Compare {
-        Compare {
-            result: compare_result(compare.result),
-            target: compare_target(compare.target, compare.target_union),
+impl TryFrom<pb::Compare> for Compare {
+    type Error = Error;
+
+    fn try_from(compare: pb::Compare) -> Result<Compare, Error> {
+        Ok(Compare {
+            result: compare_result(compare.result)?,
+            target: compare_target(compare.target, compare.target_union)?,
             range: KeyRange { key: compare.key, end: compare.range_end },
-        }
+        })
     }
 }
 
-fn compare_result(number: i32) -> CompareResult {
-    match PbResult::try_from(number) {
-        Ok(PbResult::Equal) => CompareResult::Equal,
-        Ok(PbResult::Greater) => CompareResult::Greater,
-        Ok(PbResult::Less) => CompareResult::Less,
-        Ok(PbResult::NotEqual) => CompareResult::NotEqual,
-        Err(_) => CompareResult::Unknown,
-    }
+fn compare_result(number: i32) -> Result<CompareResult, Error> {
+    Ok(match PbResult::try_from(number).map_err(|_| Error::InvalidCompare)? {
+        PbResult::Equal => CompareResult::Equal,
+        PbResult::Greater => CompareResult::Greater,
+        PbResult::Less => CompareResult::Less,
+        PbResult::NotEqual => CompareResult::NotEqual,
+    })
 }
 
 /// Converts the field that a transaction's comparison examines (`target`) and the value to compare it with
-/// (`operand`). An operand that is meant for another field is ignored.
-fn compare_target(target: i32, operand: Option<TargetUnion>) -> CompareTarget {
-    match (PbTarget::try_from(target), operand) {
-        (Ok(PbTarget::Version), Some(TargetUnion::Version(version))) => CompareTarget::Version(version),
-        (Ok(PbTarget::Version), _) => CompareTarget::Version(0),
-        (Ok(PbTarget::Create), Some(TargetUnion::CreateRevision(revision))) => {
-            CompareTarget::Create(revision)
-        }
-        (Ok(PbTarget::Create), _) => CompareTarget::Create(0),
-        (Ok(PbTarget::Mod), Some(TargetUnion::ModRevision(revision))) => CompareTarget::Mod(revision),
-        (Ok(PbTarget::Mod), _) => CompareTarget::Mod(0),
-        (Ok(PbTarget::Value), Some(TargetUnion::Value(value))) => CompareTarget::Value(value),
-        (Ok(PbTarget::Value), _) => CompareTarget::Value(Bytes::new()),
-        (Ok(PbTarget::Lease), Some(TargetUnion::Lease(lease))) => CompareTarget::Lease(lease),
-        (Ok(PbTarget::Lease), _) => CompareTarget::Lease(0),
-        (Err(_), _) => CompareTarget::Unknown,
-    }
+/// (`operand`). An operand that is zero or empty fits every field.
+fn compare_target(target: i32, operand: Option<TargetUnion>) -> Result<CompareTarget, Error> {
+    use TargetUnion::{CreateRevision, Lease, ModRevision, Value, Version};
+    let operand = operand.filter(|operand| match operand {
+        Version(number) | CreateRevision(number) | ModRevision(number) | Lease(number) => *number != 0,
+        Value(value) => !value.is_empty(),
+    });
+    Ok(match (PbTarget::try_from(target).map_err(|_| Error::InvalidCompare)?, operand) {
+        (PbTarget::Version, Some(Version(version))) => CompareTarget::Version(version),
+        (PbTarget::Version, None) => CompareTarget::Version(0),
+        (PbTarget::Create, Some(CreateRevision(revision))) => CompareTarget::Create(revision),
+        (PbTarget::Create, None) => CompareTarget::Create(0),
+        (PbTarget::Mod, Some(ModRevision(revision))) => CompareTarget::Mod(revision),
+        (PbTarget::Mod, None) => CompareTarget::Mod(0),
+        (PbTarget::Value, Some(Value(value))) => CompareTarget::Value(value),
+        (PbTarget::Value, None) => CompareTarget::Value(Bytes::new()),
+        (PbTarget::Lease, Some(Lease(lease))) => CompareTarget::Lease(lease),
+        (PbTarget::Lease, None) => CompareTarget::Lease(0),
+        (_, Some(_)) => return Err(Error::InvalidCompare),
+    })
 }

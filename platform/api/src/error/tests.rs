@@ -101,6 +101,7 @@ const DOCUMENTED: &[(i32, &str)] = &[
     (8, "quorate: the response is too large for the member's --memory-limit: ask for fewer keys at a time"),
     (14, "quorate: the watch stream was not read while the member was near its --memory-limit"),
     (13, "quorate: the request has failed because of a bug: see the member's log"),
+    (3, "quorate: a comparison has an unknown result or target, or the operand of another target"),
     (1, "context canceled"),
     (4, "context deadline exceeded"),
 ];

@@ -110,10 +110,9 @@ fn puts_and_removals_keep_every_field() {
     assert_eq!(DeleteRange::from(delete), wanted);
 }
 
-/// Tries every field that a comparison can examine with every operand. The operand is used only if it is
-/// meant for that field.
+/// Tries every field that a comparison can examine with every operand.
 #[test]
-fn a_mismatched_operand_is_zero() {
+fn a_mismatched_operand_is_refused() {
     let operands = [
         Some(TargetUnion::Version(11)),
         Some(TargetUnion::CreateRevision(12)),
@@ -137,34 +136,38 @@ fn a_mismatched_operand_is_zero() {
         CompareTarget::Lease(0),
     ];
     let target_of = |target, target_union| {
-        Compare::from(pb::Compare { target, target_union, ..Default::default() }).target
+        Compare::try_from(pb::Compare { target, target_union, ..Default::default() }).map(|it| it.target)
     };
     for target in 0..5 {
         for (arm, operand) in operands.iter().enumerate() {
-            let wanted = if arm == target { &own[target] } else { &absent[target] };
-            assert_eq!(target_of(target as i32, operand.clone()), *wanted, "target {target}, arm {arm}");
+            let wanted = match operand {
+                None => Ok(absent[target].clone()),
+                Some(_) if arm == target => Ok(own[target].clone()),
+                Some(_) => Err(Error::InvalidCompare),
+            };
+            assert_eq!(target_of(target as i32, operand.clone()), wanted, "target {target}, arm {arm}");
         }
+        assert_eq!(target_of(target as i32, Some(TargetUnion::Version(0))), Ok(absent[target].clone()));
     }
     for unknown in [5, -1, i32::MAX] {
-        assert_eq!(target_of(unknown, Some(TargetUnion::Version(1))), CompareTarget::Unknown);
+        assert_eq!(target_of(unknown, None), Err(Error::InvalidCompare));
     }
 }
 
 #[test]
 fn compare_results_and_ranges() {
     let results = [
-        (0, CompareResult::Equal),
-        (1, CompareResult::Greater),
-        (2, CompareResult::Less),
-        (3, CompareResult::NotEqual),
-        (4, CompareResult::Unknown),
-        (-1, CompareResult::Unknown),
+        (0, Ok(CompareResult::Equal)),
+        (1, Ok(CompareResult::Greater)),
+        (2, Ok(CompareResult::Less)),
+        (3, Ok(CompareResult::NotEqual)),
+        (4, Err(Error::InvalidCompare)),
+        (-1, Err(Error::InvalidCompare)),
     ];
     for (number, wanted) in results {
         let compare = pb::Compare { result: number, key: b("a"), range_end: b("z"), ..Default::default() };
-        let compare = Compare::from(compare);
-        assert_eq!(compare.result, wanted, "{number}");
-        assert_eq!(compare.range, KeyRange { key: b("a"), end: b("z") });
+        let found = Compare::try_from(compare).map(|compare| (compare.result, compare.range));
+        assert_eq!(found, wanted.map(|result| (result, KeyRange { key: b("a"), end: b("z") })), "{number}");
     }
 }
 

@@ -69,14 +69,13 @@ async fn senseless(raw: &raw::Raw) {
         let sorted = pb::RangeRequest { sort_order, sort_target, ..range("a") };
         refused(raw.call(sorted).await, Code::InvalidArgument, text);
     }
-    let compare = |target, result| {
-        let compare = pb::Compare { target, result, key: "a".into(), ..Default::default() };
-        pb::TxnRequest { compare: vec![compare], ..Default::default() }
-    };
-    // In etcd, a comparison with an unknown operator is true, even if it has no operand.
-    assert!(raw.call(compare(0, 77)).await.expect("txn").succeeded);
-    assert!(raw.call(compare(-3, 77)).await.expect("txn").succeeded);
-    raw.call(compare(77, 1)).await.expect("an answer, whatever it is");
+    // In etcd, each of these comparisons is true.
+    let value = Some(pb::compare::TargetUnion::Value("mine".into()));
+    for (target, result, target_union) in [(0, 77, None), (-3, 0, None), (0, 0, value)] {
+        let compare = pb::Compare { target, result, target_union, key: "none".into(), ..Default::default() };
+        let guarded = pb::TxnRequest { compare: vec![compare], ..Default::default() };
+        refused(raw.call(guarded).await, Code::InvalidArgument, quorate_api::ApiError::InvalidCompare.text());
+    }
     let empty = pb::TxnRequest { success: vec![pb::RequestOp { request: None }], ..Default::default() };
     refused(raw.call(empty).await, Code::InvalidArgument, "etcdserver: key not found");
     let mut deep = pb::TxnRequest::default();

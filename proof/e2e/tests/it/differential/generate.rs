@@ -164,8 +164,8 @@ impl Generator {
     fn compare(&mut self) -> pb::Compare {
         let target = self.random.below(5) as i32;
         let number = self.pick(&[0, 1, 2, self.revision / 2, self.revision]);
-        let matching = if self.random.percent(85) { target } else { self.random.below(5) as i32 };
-        let target_union = match matching {
+        // An unknown number or another target's operand is left out: Quorate refuses them, and etcd guesses.
+        let target_union = match target {
             0 => TargetUnion::Version(number.min(3)),
             1 => TargetUnion::CreateRevision(number),
             2 => TargetUnion::ModRevision(number),
@@ -173,9 +173,7 @@ impl Generator {
             _ => TargetUnion::Lease(self.lease()),
         };
         let target_union = if self.random.percent(4) { None } else { Some(target_union) };
-        // Occasionally send 9, which is not a valid enum value for `result` or for `target`.
-        let result = if self.random.percent(3) { 9 } else { self.random.below(4) as i32 };
-        let target = if self.random.percent(2) { 9 } else { target };
+        let result = self.random.below(4) as i32;
         let range_end = if self.random.percent(75) { Bytes::new() } else { self.end() };
         pb::Compare { result, target, key: self.key(), range_end, target_union }
     }
