@@ -45,7 +45,6 @@ mod switch;
 use change::Change;
 use compaction::Compaction;
 use copy::Copier;
-use fence::Fence;
 use lag::Sample;
 use leases::Leases;
 use progress::Progress;
@@ -162,8 +161,7 @@ impl Follow {
         }
         revision(&source).await?;
         if self.switch {
-            // Refuse before the target changes. The switch checks this again.
-            Fence::of(&source).await?;
+            fence::check(&source).await?;
         }
         fill::wait_for(&target).await?;
         if revision(&target).await? <= fill::EMPTY && revision(&source).await? > fill::EMPTY {

@@ -173,6 +173,10 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     let keys = std::env::var(KEYS).map_or(2000, |keys| keys.parse().expect("a number"));
     let old = Etcd::start(&binary);
     fill(&old.endpoint(), keys).await;
+    // That release can be left only without users.
+    if old.version.starts_with("3.4") {
+        connect(&old.endpoint()).await.user_delete("u").await.expect("a user");
+    }
     // Keep the leader stable, since an election would make writes fail. The writers tolerate only one
     // error: that the source is closed to writes.
     let cluster = Cluster::start(setup(3).with_stable_leader());

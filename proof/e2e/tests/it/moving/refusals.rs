@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::{Cluster, Process, TIMEOUT, wait_until};
 
 use super::Follower;
@@ -70,6 +71,23 @@ fn a_failed_switch_does_not_open_a_source_that_was_closed() {
     Process::start(quorate().args(["follow", "--from", &old.endpoint(0), "--to", &alias]))
         .ends_with(1, &["the same cluster"]);
     assert_closed(&old);
+}
+
+#[test]
+fn no_etcd_is_left_while_the_target_has_a_password_that_was_replaced() {
+    for binary in etcd::find() {
+        let old = Etcd::start(&binary);
+        let new = start(1);
+        let from = old.endpoint();
+        ok(&["user", "add", "ann:leaked", "--endpoints", &from]);
+        ok(&["put", "k", "v", "--endpoints", &from]);
+        Follower::start(&from, &new.endpoint(0)).stop();
+        ok(&["user", "delete", "ann", "--endpoints", &from]);
+        ok(&["user", "add", "ann:secret", "--endpoints", &from]);
+        let said = refused(&["follow", "--from", &from, "--to", &new.endpoint(0), "--switch"], 1);
+        assert!(said.contains("since the target was filled"), "{}: {said}", old.version);
+        ok(&["put", "k", "open", "--endpoints", &from]);
+    }
 }
 
 #[test]

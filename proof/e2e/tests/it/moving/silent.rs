@@ -1,7 +1,5 @@
 //! No write is lost through a member of the source that does not know of the switch.
 
-use std::path::Path;
-
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_api::proto::quorate::{TransactionCommitRequest, TransactionPart};
@@ -121,54 +119,17 @@ async fn a_transaction_with_a_moved_keyspace_changes_no_keyspace() {
     old.raw(0).call(put_across(&["default", "shop"], 0)).await.expect("no lock is left");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_source_of_release_0_4_is_not_closed_while_a_member_is_silent() {
-    let Some(release) = folder("-0.4") else { return };
-    refuse_while_a_member_is_silent(&release, Some(6)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_reports_no_level_is_not_taken_for_etcd() {
-    for release in releases() {
-        refuse_while_a_member_is_silent(&release, None).await;
-    }
-}
-
-async fn refuse_while_a_member_is_silent(release: &Path, level: Option<u32>) {
-    let directory = tempfile::tempdir().expect("a directory");
-    let setup = Setup::new(program_of(release, directory.path()), 3).with_stable_leader();
-    let old = Cluster::start(Setup { level, ..setup });
-    let new = start(1);
-    let leader = old.leader().await;
-    let hung = (leader + 1) % 3;
-    let switch = ["follow", "--from", &old.endpoint(leader), "--to", &new.endpoint(0), "--switch"];
-    old.hang(hung, true);
-    let said = refused(&switch, 1);
-    assert!(said.contains(&format!("member m{hung} ")) && said.contains("does not answer"), "{said}");
-    old.ok(leader, &["put", "k", "open"]);
-    old.hang(hung, false);
-    old.await_write(&[hung]);
-    ok(&switch);
-    assert_eq!(new.ok(0, &["get", "k"]), "k\nopen\n");
-
-    // Two members relay the calls to this keyspace.
-    create_shop(&old, 1);
-    new.ok(0, &["keyspace", "create", "shop"]);
-    new.retry(&[0], &["get", "k", "--keyspace=shop"], TIMEOUT);
-    ok(&[&switch[..], &["--keyspace=shop"]].concat());
-}
-
 #[test]
-fn members_that_relay_are_recognised_without_their_advertised_urls() {
-    let Some(release) = folder("-0.4") else { return };
-    let directory = tempfile::tempdir().expect("a directory");
-    let unused = format!("--advertise-client-urls=http://127.0.0.1:{}", crate::common::free_ports(1));
-    let setup = Setup::new(program_of(&release, directory.path()), 2).with_stable_leader().flag(&unused);
-    let old = Cluster::start(Setup { level: Some(6), ..setup });
+fn a_source_that_could_take_late_writes_is_not_closed() {
     let new = start(1);
-    create_shop(&old, 1);
-    let from = old.endpoints().join(",");
-    ok(&["follow", "--from", &from, "--from-keyspace=shop", "--to", &new.endpoint(0), "--switch"]);
+    // The earliest release reports no level, and must not be taken for etcd.
+    for release in releases().into_iter().chain(folder("-0.4")) {
+        let directory = tempfile::tempdir().expect("a directory");
+        let old = Cluster::start(Setup::new(program_of(&release, directory.path()), 1));
+        let said = refused(&["follow", "--from", &old.endpoint(0), "--to", &new.endpoint(0), "--switch"], 1);
+        assert!(said.contains("could take writes after the move"), "{said}");
+        old.await_write(&[0]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -50,11 +50,3 @@ pub(super) async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
-
-/// Writes a log entry that changes nothing, and that a closed cluster takes: it clears an unused alarm.
-pub(super) async fn write_barrier(client: &Client) -> Result<(), ClientError> {
-    client
-        .write(&pb::AlarmRequest { member_id: MOVED + 1, ..request(AlarmAction::Deactivate) })
-        .await
-        .map(drop)
-}

@@ -7,8 +7,7 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError};
 
 use super::copy::Copier;
-use super::fence::Fence;
-use super::{Changes, Following, Move, alarm, arguments, endpoints, revision, same_cluster, say};
+use super::{Changes, Following, Move, alarm, arguments, endpoints, fence, revision, same_cluster, say};
 
 /// The longest time that the source cluster may be closed to writes while its clients are moved to the
 /// target. After that, the attempt is abandoned, and the source accepts writes again.
@@ -47,8 +46,7 @@ pub(super) async fn check_users(source: &Client, target: &Client) -> Result<(), 
     for client in [source, target] {
         match client.read(&pb::AuthStatusRequest {}).await {
             Ok(status) => found.push((status.enabled && !status.cluster_users, status.auth_revision)),
-            // etcd 3.4 does not report the auth status.
-            Err(ClientError::Refused { code: tonic::Code::Unimplemented, .. }) => return Ok(()),
+            Err(error) if error.is_unimplemented() => return check_no_users([source, target]).await,
             Err(error) => return Err(error),
         }
     }
@@ -63,6 +61,20 @@ pub(super) async fn check_users(source: &Client, target: &Client) -> Result<(), 
     )))
 }
 
+/// etcd 3.4 has no auth status, so a password that was changed meanwhile could not be noticed.
+async fn check_no_users(clients: [&Client; 2]) -> Result<(), ClientError> {
+    for client in clients {
+        if !client.read(&pb::AuthUserListRequest {}).await?.users.is_empty() {
+            return Err(ClientError::Input(
+                "etcd 3.4 does not tell whether its users have changed since the target was filled: upgrade \
+                 it to 3.5, and repeat this; the clients are still at the source"
+                    .into(),
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Closes the source to writes, and copies its remaining changes. Returns once clients can write to the
 /// target.
 pub(super) async fn switch(
@@ -75,7 +87,6 @@ pub(super) async fn switch(
     source.start_over();
     leases.check_ttls().await?;
     check_users(source, target).await?;
-    let fence = Fence::of(source).await?;
     following.moving.set(Move::Closing);
     let moved = async {
         alarm::set_closed(source, true).await?;
@@ -84,7 +95,7 @@ pub(super) async fn switch(
             return Err(same_cluster());
         }
         loop {
-            let last = fence.last_revision(source).await?;
+            let last = fence::last_revision(source).await?;
             copier.copy_until(last, changes).await?;
             leases.align(last).await?;
             leases.correct_ttls().await?;
