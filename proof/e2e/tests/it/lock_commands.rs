@@ -130,6 +130,17 @@ fn a_job_ends_if_its_parent_is_killed() {
 }
 
 #[test]
+fn a_command_ends_if_its_holder_and_its_parent_are_both_killed() {
+    let cluster = start(1);
+    let holder = Holder::start(&cluster, 2, "trap '' TERM; echo $PPID $$; exec sleep 100");
+    // A stopped holder cannot react to the end of the parent.
+    holder.lock.signal(Signal::STOP);
+    kill_process(holder.parent, Signal::KILL).expect("a parent");
+    holder.lock.signal(Signal::KILL);
+    holder.assert_ends_before_its_successor(&cluster);
+}
+
+#[test]
 fn signals_reach_the_whole_job() {
     let cluster = start(1);
     // A shell's background commands ignore SIGINT.

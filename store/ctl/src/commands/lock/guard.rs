@@ -4,7 +4,8 @@
 //! It is a process of its own because `quorate lock` may be killed or stopped. It knows no cluster: each
 //! renewal sends it a later [`Term`] through a pipe. It has a session and a name of its own, so signals to
 //! the job or to all processes named `quorate` miss it. If it is killed itself, `quorate lock` ends the
-//! command.
+//! job. If both are killed, the kernel kills the command. It cannot do so for the command's descendants
+//! without a PID namespace, which needs privileges and would change what the command sees.
 //!
 //! | event | the command and its descendants get |
 //! |---|---|
@@ -16,7 +17,8 @@
 //! which have begun a session of their own.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, PipeWriter, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -24,7 +26,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
 use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::process::{Pid, Signal, WaitOptions, setsid, wait};
+use rustix::process::{Pid, Signal, WaitOptions, getppid, setsid, wait};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
@@ -35,6 +37,12 @@ use crate::process::exit_code;
 
 /// The name under which the binary acts as the guard.
 pub const NAME: &str = "lock-guard";
+
+/// The first argument of the guard's child, until that replaces itself with the command.
+const CHILD_OF: &str = "--child-of";
+
+/// This path also works if the binary was replaced during the wait for the lock.
+const OWN_PROGRAM: &str = "/proc/self/exe";
 
 /// A term is two numbers of microseconds. A pipe never splits so short a write.
 const TERM_BYTES: usize = 16;
@@ -69,21 +77,29 @@ pub(super) fn spawn(
     fcntl_setfd(&reader, FdFlags::empty())?;
     let mut terms = Terms(writer);
     terms.send(term);
-    // This path also works if the binary was replaced during the wait for the lock.
-    let mut guard = Command::new("/proc/self/exe");
+    let mut guard = Command::new(OWN_PROGRAM);
     guard.arg0(NAME).arg(format!("/proc/self/fd/{}", reader.as_raw_fd())).args(words).envs(variables);
     Ok((guard.spawn()?, terms))
 }
 
 /// Runs the guard. `words` are the path of the pipe, and the command. Returns the command's exit code, or 1.
 pub fn main(words: &[OsString]) -> u8 {
+    if let [flag, guard, program, arguments @ ..] = words
+        && flag == CHILD_OF
+    {
+        let Err(error) = execute(guard, Command::new(program).args(arguments));
+        eprintln!("quorate: {}: {error}", program.display());
+        return 1;
+    }
     let [terms, program, arguments @ ..] = words else {
         eprintln!("{NAME} is a part of `quorate lock`");
         return 2;
     };
     let run = async {
         let terms = pipe::OpenOptions::new().open_receiver(terms)?;
-        supervise(Command::new(program).args(arguments), terms).await
+        let mut child = Command::new(OWN_PROGRAM);
+        child.arg0(NAME).arg(CHILD_OF).arg(std::process::id().to_string()).arg(program).args(arguments);
+        supervise(&mut child, terms).await
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.and_then(|runtime| runtime.block_on(run)).map(exit_code).unwrap_or_else(|error| {
@@ -92,6 +108,17 @@ pub fn main(words: &[OsString]) -> u8 {
         eprintln!("quorate: {}: {error}", program.display());
         1
     })
+}
+
+/// Replaces this process with the command, which the kernel kills when the process `guard` ends. Only the
+/// child itself can ask for that, and safe Rust runs nothing between `fork` and `exec`.
+fn execute(guard: &OsStr, command: &mut Command) -> io::Result<Infallible> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    if *guard != *Pid::as_raw(getppid()).to_string() {
+        return Err(io::Error::other(format!("not started, because its {NAME} has ended")));
+    }
+    Err(command.exec())
 }
 
 async fn supervise(command: &mut Command, mut terms: pipe::Receiver) -> io::Result<ExitStatus> {
