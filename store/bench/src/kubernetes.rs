@@ -10,6 +10,7 @@ mod tests;
 mod watchers;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use quorate_api::proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
@@ -21,6 +22,9 @@ pub(crate) use apiserver::Listed;
 use args::Kubernetes;
 pub(crate) use watchers::Delivered;
 use watchers::Watchers;
+
+/// The number of pods whose sizes one request checks.
+const SIZE_PAGE: i64 = 100;
 
 pub(crate) async fn run(bench: &Bench<'_>, args: &Kubernetes) -> Result<Report, BenchError> {
     let mut server = ApiServer::new(args);
@@ -60,18 +64,24 @@ pub(crate) async fn run(bench: &Bench<'_>, args: &Kubernetes) -> Result<Report, 
     Ok(meter.stop(report))
 }
 
-/// Returns the pods that must be written before the run: those that do not exist. Returns all pods if the
-/// size of the first or last existing pod's value differs from `--value-bytes`.
+/// Returns the pods that must be written before the run: those that do not exist, or have another size than
+/// `--value-bytes`.
 async fn missing(bench: &Bench<'_>, server: &ApiServer) -> Result<Vec<usize>, BenchError> {
-    let all = 0..server.pods.count();
-    let mut existing = all.clone().filter(|&pod| server.revisions[pod] != 0);
-    let mut resized = false;
-    for pod in [existing.next(), existing.next_back()].into_iter().flatten() {
-        let found =
-            bench.client.read(&RangeRequest { key: server.pods.key(pod), ..Default::default() }).await?;
-        resized |= found.kvs.iter().any(|record| record.value.len() != bench.common.value_bytes);
+    let mut missing = BTreeSet::from_iter(0..server.pods.count());
+    let (key, range_end) = server.pods.interval("/pods");
+    let mut request = RangeRequest { key, range_end, limit: SIZE_PAGE, ..Default::default() };
+    loop {
+        let page = bench.client.read(&request).await?;
+        let fitting = page.kvs.iter().filter(|record| record.value.len() == bench.common.value_bytes);
+        for pod in fitting.filter_map(|record| server.pods.number(&record.key)) {
+            missing.remove(&pod);
+        }
+        match page.kvs.last() {
+            Some(last) if page.more => request.key = pods::after(&last.key),
+            _ => break,
+        }
     }
-    let mut missing: Vec<usize> = all.filter(|&pod| resized || server.revisions[pod] == 0).collect();
+    let mut missing = Vec::from_iter(missing);
     // Shuffle the pods. Real pods are not written in key order, and that order would make lists
     // unrealistically cheap.
     missing.sort_unstable_by_key(|&pod| crate::load::Random(pod as u64).next());

@@ -1,4 +1,5 @@
-//! Tests that `bench` overwrites nobody's keys, and that `txn` drops none of its input.
+//! Tests that `bench` overwrites nobody's keys, that `txn` drops none of its input, and that no command takes
+//! old data for current.
 
 use std::io::Write;
 use std::process::Output;
@@ -7,10 +8,10 @@ use quorate_harness::{Cluster, process};
 
 use crate::common::{quorate, start};
 
-/// Runs `quorate txn`, whose input stays open.
 fn txn(cluster: &Cluster, script: &str) -> Output {
     let (input, mut writer) = std::io::pipe().expect("a pipe");
     writer.write_all(script.as_bytes()).expect("room");
+    drop(writer);
     process::output(quorate().args(["--endpoints", &cluster.endpoint(0), "txn"]).stdin(input))
 }
 
@@ -67,4 +68,41 @@ fn a_transaction_is_refused_unless_all_its_lines_count() {
     assert_eq!(cluster.ok(0, &["get", "a"]), "");
     assert!(txn(&cluster, "@orders\n\nput a 1\n\n\n\n").status.success());
     assert_eq!(cluster.ok(0, &["get", "a"]), "a\n1\n");
+}
+
+#[test]
+fn a_transaction_is_not_sent_while_more_lines_may_come() {
+    let cluster = start(1);
+    let (input, mut writer) = std::io::pipe().expect("a pipe");
+    writer.write_all(b"\nput a 1\n\n\n").expect("room");
+    let words = ["--endpoints", &cluster.endpoint(0), "txn", "--command-timeout=2s"];
+    assert_refused(&process::output(quorate().args(words).stdin(input)), "still open");
+    assert_eq!(cluster.ok(0, &["get", "a"]), "");
+}
+
+#[test]
+fn every_pod_has_the_size_that_is_measured() {
+    let cluster = start(1);
+    let list = ["bench", "kubernetes", "list", "--total=1", "--warmup=0", "--key-space=3"];
+    cluster.ok(0, &list);
+    for pod in cluster.ok(0, &["get", "/quorate-bench/", "--prefix", "--keys-only"]).split_whitespace() {
+        cluster.ok(0, &["put", pod, "short"]);
+        cluster.ok(0, &list);
+        assert_ne!(cluster.run(&[0], &["get", pod, "--print-value-only"]).stdout, b"short\n");
+    }
+}
+
+#[test]
+fn a_member_without_a_majority_gives_old_data_only_on_request() {
+    let mut cluster = start(2);
+    cluster.kill(1);
+    let file = cluster.home().join("saved.db");
+    let save = ["snapshot", "save", file.to_str().expect("a path")];
+    std::thread::scope(|scope| {
+        let leases = scope.spawn(|| cluster.run(&[0], &["lease", "list", "--command-timeout=2s"]));
+        assert_refused(&cluster.run(&[0], &save), "--consistency any");
+        assert!(!leases.join().expect("it has run").status.success());
+    });
+    assert!(!file.exists());
+    cluster.ok(0, &[&save[..], &["--consistency=any"]].concat());
 }

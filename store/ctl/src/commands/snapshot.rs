@@ -22,6 +22,7 @@ use quorate_api::rpc::Rpc;
 use quorate_client::{ClientError, Connection};
 use serde_json::json;
 use sha2::{Digest, Sha256};
+use tonic::metadata::AsciiMetadataValue;
 
 use super::Context;
 use super::output::size;
@@ -46,6 +47,9 @@ enum Action {
     Save {
         /// The file; it is replaced if it exists
         file: PathBuf,
+        /// How current it must be. `any` needs no majority, and may lack acknowledged writes
+        #[arg(long, default_value = "linearizable")]
+        consistency: AsciiMetadataValue,
     },
     Restore(Restore),
 }
@@ -60,10 +64,11 @@ const SUM_BYTES: usize = 32;
 
 impl Snapshot {
     pub(super) async fn run(self, context: &Context, restore: RestoreFn) -> Result<(), ClientError> {
-        let file = match self.action {
-            Action::Save { file } => file,
+        let (file, consistency) = match self.action {
+            Action::Save { file, consistency } => (file, consistency),
             Action::Restore(flags) => return restore(&flags).map_err(ClientError::Input),
         };
+        let context = &Context { client: context.client.with_consistency(consistency), ..*context };
         let mut connection = context.client.connect().await?;
         let part = file.with_added_extension("part");
         let timeout = context.client.whole_timeout();

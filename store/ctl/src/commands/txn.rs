@@ -33,6 +33,8 @@ pub(super) mod script;
 ///
 ///   del a --prefix
 ///
+/// Unless the input is a terminal, nothing is sent before it has ended.
+///
 /// To use several keyspaces, write a line `@NAME`. The lines after it apply to the
 /// keyspace NAME, up to the next `@` line or the end of the part. Either all
 /// keyspaces carry out the transaction, or none does.
@@ -61,8 +63,8 @@ enum Protocol {
     ThreePhase,
 }
 
-/// How long standard input may stay open and silent after the third part, before the transaction is sent.
-const SURPLUS_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long standard input may stay open after the third part, unless `--command-timeout` is given.
+const END_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The parts of a transaction, by the name of the keyspace or topic.
 type Parts = BTreeMap<String, quorate::TransactionPart>;
@@ -87,12 +89,8 @@ impl Txn {
         let stdin = std::io::stdin();
         let prompts = self.interactive || stdin.is_terminal();
         let mut parts = read(&mut stdin.lock(), prompts)?;
-        if !stdin.is_terminal()
-            && let Some(line) = surplus_line()
-        {
-            return Err(ClientError::Input(format!(
-                "`{line}`: it stands after the third part, and each empty line ends a part. Nothing was sent"
-            )));
+        if !stdin.is_terminal() {
+            await_end(context.client.whole_timeout().unwrap_or(END_TIMEOUT))?;
         }
         if parts.keys().any(|keyspace| !keyspace.is_empty()) {
             return commit(context, parts, self.protocol).await;
@@ -161,16 +159,24 @@ fn read(input: &mut dyn BufRead, prompts: bool) -> Result<Parts, ClientError> {
     Ok(parts)
 }
 
-/// Returns the next line of standard input that is not empty. A program may keep the input open while it
-/// waits for the answer, so this does not wait for the end.
-fn surplus_line() -> Option<String> {
+/// Waits for the end of standard input. Fails at a line that is not empty. The wait is bounded, because a
+/// program may keep the input open while it waits for the answer.
+fn await_end(timeout: Duration) -> Result<(), ClientError> {
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        let mut lines = std::io::stdin().lock().split(b'\n').map_while(Result::ok);
-        let _ = sender.send(lines.find(|line| !line.trim_ascii().is_empty()));
+        let mut lines = std::io::stdin().lock().split(b'\n');
+        let _ = sender.send(lines.find(|line| !line.as_ref().is_ok_and(|it| it.trim_ascii().is_empty())));
     });
-    let line = receiver.recv_timeout(SURPLUS_TIMEOUT).ok()??;
-    Some(String::from_utf8_lossy(line.trim_ascii()).into_owned())
+    let why = match receiver.recv_timeout(timeout) {
+        Ok(None) => return Ok(()),
+        Ok(Some(Ok(line))) => format!(
+            "`{}`: it stands after the third part, and each empty line ends a part",
+            String::from_utf8_lossy(line.trim_ascii())
+        ),
+        Ok(Some(Err(error))) => format!("reading the transaction: {error}"),
+        Err(_) => format!("standard input is still open {timeout:?} after the third part: close it"),
+    };
+    Err(ClientError::Input(format!("{why}. Nothing was sent")))
 }
 
 /// Reads lines up to an empty line or the end of the input.

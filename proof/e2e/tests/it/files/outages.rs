@@ -294,7 +294,8 @@ mod long {
         assert!(!cluster.run(&[left], &[&read[..], &["--user=root:wrong"]].concat()).status.success());
         let [file, folder] =
             ["stuck.db", "backups"].map(|name| cluster.home().join(name).display().to_string());
-        cluster.retry(&[left], &["snapshot", "save", &file, "--keyspace=stuck", root], TIMEOUT);
+        let save = ["snapshot", "save", &file, "--keyspace=stuck", "--consistency=any", root];
+        cluster.retry(&[left], &save, TIMEOUT);
 
         let backup = said(&cluster.run(&[left], &["backup", &folder, root]));
         assert!(backup.contains("keyspace stuck: no majority of its replicas is left"), "{backup}");

@@ -174,6 +174,7 @@ impl pb::lease_server::Lease for Service {
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         let (caller, _) = self.admit(request)?;
+        caller.confirm_read().await?;
         let state = caller.state();
         // Listing leases needs read permission for all their keys: otherwise the caller could
         // tell which keys exist.

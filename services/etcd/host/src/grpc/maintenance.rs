@@ -11,11 +11,16 @@ use quorate_protocol::NodeId;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
+use super::backup::recheck;
+use super::consistency::Consistency;
 use super::snapshot::{self, SnapshotStream};
 use crate::keyspace::capacity::shown_bytes;
 
 /// How often to check whether the leadership has moved.
 const MOVE_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
+
+const MAY_BE_OLD: &str = "this member cannot confirm that it has all acknowledged writes; `quorate snapshot \
+    save --consistency any` saves what it has";
 
 impl Caller<'_> {
     fn status(&self) -> pb::StatusResponse {
@@ -207,8 +212,15 @@ impl pb::maintenance_server::Maintenance for Service {
         &self,
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
+        let consistency = Consistency::of(request.metadata().as_ref())?;
         let (caller, _) = self.admit(request)?;
-        Ok(Response::new(snapshot::begin(caller.as_node())))
+        match caller.reach(consistency.unwrap_or(Consistency::Linearizable)).await {
+            Ok(_) => Ok(Response::new(snapshot::begin(caller.as_node(), recheck(&caller, caller.as_node())))),
+            Err(error) if caller.as_node().replica.is_diverged() || error == ApiError::Corrupt => {
+                Err(ApiError::Corrupt.into())
+            }
+            Err(error) => Err(Status::new(error.code(), format!("{error}: {MAY_BE_OLD}"))),
+        }
     }
 
     async fn move_leader(
