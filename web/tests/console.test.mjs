@@ -385,7 +385,9 @@ test("users log in, and see and change what they may", async () => {
   const { token } = await page.evaluate(() => JSON.parse(sessionStorage.getItem("login/tenant-1") ?? ""));
   const read = () => Object.assign(new Api(url), { token, keyspace: "tenant-1" }).call("kv/range", { key: base64("app/a") });
   await read();
-  await Promise.all([page.waitForResponse("**/v3/auth/logout"), click(page, "Log out")]);
+  await click(page, "Log out");
+  const isValid = () => read().then(() => true, () => false);
+  for (const deadline = Date.now() + TIMEOUT; Date.now() < deadline && await isValid();) await page.waitForTimeout(50);
   await assert.rejects(read, /invalid auth token/u);
   await login("root", "r");
   await page.getByRole("link", { name: "secret" }).click();
