@@ -10,7 +10,6 @@
 //! what was true when a call began is checked again then.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use http_body_util::BodyExt;
@@ -18,13 +17,10 @@ use quorate_api::ApiError;
 use quorate_api::rpc::Call;
 use quorate_kv::GroupKind;
 use quorate_node::{Cluster, Task};
-use tokio::time::Instant;
 use tokio_stream::StreamExt;
 
+use crate::member::confirm_read;
 use crate::{Reach, Registry, Route};
-
-/// A request that is complete this soon after its check is not checked again.
-const MAX_CHECK_AGE: Duration = Duration::from_millis(20);
 
 /// Returns false only if the group with this id is known to have no login. Without an id, that must hold for
 /// all groups of the service, also those in the trash.
@@ -58,10 +54,13 @@ pub async fn check_call(
     if route.has_late_outcome {
         return Ok(call);
     }
-    let checked = Instant::now();
     let cluster = Arc::clone(cluster);
     let check_again = tokio_stream::once(cluster).then(move |cluster| async move {
-        if checked.elapsed() <= MAX_CHECK_AGE { Ok(()) } else { check_groups(registry, &cluster, None).await }
+        // Another member may have created the first bucket or cache. Admission refuses the call otherwise.
+        if !cluster.first.is_learner() && !cluster.first.is_withdrawn() {
+            confirm_read(&cluster).await?;
+        }
+        check_groups(registry, &cluster, None).await
     });
     let refusal = check_again.filter_map(|result| Some(Err(result.err()?.status())));
     // A handler is called only after the end of its request.

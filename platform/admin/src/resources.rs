@@ -10,6 +10,7 @@ use std::sync::Arc;
 use quorate_api::proto::quorate as pb;
 use quorate_config::Url;
 use quorate_kv::application::{Application, PORTS, Resource};
+use quorate_kv::trust::SecretKind;
 use quorate_kv::{Deletion, DirectoryEntry, original_name};
 use quorate_node::Cluster;
 use tonic::{Status, async_trait};
@@ -57,6 +58,21 @@ impl Access<'_> {
     }
 }
 
+/// A secret, or the hash of one, that the members' disks have.
+pub struct StoredSecret {
+    pub kind: SecretKind,
+    /// The name of what has the secret.
+    pub name: String,
+    /// Changes when the secret is replaced, and only then.
+    pub identity: Vec<u8>,
+}
+
+impl StoredSecret {
+    pub fn new(kind: SecretKind, name: &str, identity: impl AsRef<[u8]>) -> StoredSecret {
+        StoredSecret { kind, name: name.into(), identity: identity.as_ref().into() }
+    }
+}
+
 /// The resources of one kind. The defaults of the trash suit a resource that is a group.
 #[async_trait]
 pub trait Resources: Sync {
@@ -93,6 +109,11 @@ pub trait Resources: Sync {
     /// Brings what the service stores itself in line with an application's phase, credentials and grants.
     async fn follow(&self, _cluster: &Arc<Cluster>, _application: &Application) -> Result<(), Status> {
         Ok(())
+    }
+
+    /// Lists the service's own secrets, linearizably, including those in the trash.
+    async fn secrets(&self, _cluster: &Arc<Cluster>) -> Result<Vec<StoredSecret>, Status> {
+        Ok(Vec::new())
     }
 
     /// Fails if the application owns something that must not be deleted.

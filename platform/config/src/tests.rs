@@ -100,6 +100,10 @@ const REFUSALS: &[(Spoil, &[&str])] = &[
     ),
     (|c| (c.client_tls.auto, c.self_signed_cert_validity) = (true, 0), &["--self-signed-cert-validity is 0"]),
     (|c| c.tls_policy.cipher_suites = vec!["a".into()], &["--cipher-suites", "\"a\""]),
+    (
+        |c| (c.peer_tls.auto, c.listen_peer_urls) = (true, urls("https://:1,http://:2")),
+        &["--listen-peer-urls", "with TLS or without"],
+    ),
     (|c| c.listen_peer_urls = urls("unix://a"), &["--listen-peer-urls", "unix://a"]),
     (
         |c| c.initial_advertise_peer_urls = urls("unix://a"),

@@ -116,6 +116,10 @@ impl Config {
         if let Some(flag) = self.peer_tls.protective_flag().filter(|_| !has_secure_peers) {
             return refuse(&name("peer-", flag), ignored("--listen-peer-urls"));
         }
+        if let Some(url) = self.listen_peer_urls.iter().find(|url| has_secure_peers && !url.is_secure()) {
+            let why = format!("a member serves its peers with TLS or without: remove {url}, or write https");
+            return refuse("listen-peer-urls", why);
+        }
         if self.tls_policy != Default::default() && secure().next().is_none() && !has_secure_peers {
             let flag = if self.tls_policy.cipher_suites.is_empty() {
                 "tls-min-version or --tls-max-version"

@@ -35,6 +35,34 @@ pub struct Trust {
     pub rotation: Option<Rotation>,
     /// How many of the removed members have left no usable key of the authority behind.
     pub settled_removals: u64,
+    pub exposure: Exposure,
+}
+
+/// The other secrets that removed members' disks have, and that are still in use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Exposure {
+    /// How many of the removed members this covers.
+    pub removals: u64,
+    /// Each is known by a short digest.
+    pub secrets: BTreeMap<u64, ExposedSecret>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExposedSecret {
+    pub kind: SecretKind,
+    /// The name of what has the secret.
+    pub name: String,
+}
+
+/// The numbers enter the digests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretKind {
+    Application = 1,
+    AccessKey = 2,
+    Password = 3,
+    CachePassword = 4,
+    MasterKey = 5,
+    BucketKey = 6,
 }
 
 /// Times are in seconds since the Unix epoch.
@@ -101,9 +129,21 @@ pub enum TrustChange {
     Erased {
         removals: u64,
     },
+    /// Records the secrets that the disks of this many removed members have.
+    Expose {
+        removals: u64,
+        secrets: BTreeMap<u64, ExposedSecret>,
+    },
+    /// Records that the secrets with these digests no longer exist.
+    Replaced(Vec<u64>),
 }
 
-layout!(struct Trust { tokens, revoked, rotation, settled_removals });
+layout!(struct Trust { tokens, revoked, rotation, settled_removals, exposure });
+layout!(struct Exposure { removals, secrets });
+layout!(struct ExposedSecret { kind, name });
+layout!(enum SecretKind "trust: unknown kind of secret" {
+    1 => Application, 2 => AccessKey, 3 => Password, 4 => CachePassword, 5 => MasterKey, 6 => BucketKey,
+});
 layout!(struct IssuedToken { user, created_seconds, expires_seconds });
 layout!(struct Revocation { name, revoked_seconds });
 layout!(struct Rotation { authority, stage, is_finishing, confirmed, removals });
@@ -118,6 +158,8 @@ layout!(enum TrustChange "trust: unknown change" {
     7 => Confirm { authority, stage, member },
     8 => Advance { authority, stage },
     9 => Erased { removals },
+    10 => Expose { removals, secrets },
+    11 => Replaced(digests),
 });
 
 impl Rotation {
@@ -161,7 +203,21 @@ impl Trust {
                 }
             }
             TrustChange::Advance { authority, stage } => self.advance(authority, *stage),
-            TrustChange::Erased { removals } => self.settled_removals = self.settled_removals.max(*removals),
+            TrustChange::Erased { removals } => {
+                self.settled_removals = self.settled_removals.max(*removals);
+                if *removals >= self.exposure.removals {
+                    self.exposure = Exposure { removals: *removals, secrets: BTreeMap::new() };
+                }
+            }
+            TrustChange::Expose { removals, secrets } => {
+                if *removals > self.exposure.removals {
+                    self.exposure.removals = *removals;
+                    self.exposure.secrets.extend(secrets.clone());
+                }
+            }
+            TrustChange::Replaced(digests) => {
+                digests.iter().for_each(|it| _ = self.exposure.secrets.remove(it))
+            }
         }
     }
 

@@ -18,7 +18,6 @@ pub mod metrics;
 pub mod peers;
 pub mod pools;
 pub mod readiness;
-mod rewrite_budget;
 pub mod rpc;
 pub mod scrubbing;
 pub mod shutdown;

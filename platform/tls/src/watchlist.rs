@@ -5,7 +5,7 @@
 //! if:
 //!
 //! * the member that has issued the certificate, or the member at the other end, has been removed;
-//! * it is a client's, and the cluster has revoked its key;
+//! * the cluster has revoked its key;
 //! * the files of authorities and revocations have changed, and would now refuse it.
 //!
 //! The last check is made for the time of the handshake, so that neither expiry nor renewal ends a
@@ -124,11 +124,15 @@ impl Watchlist {
     pub fn add(&self, presented: Presented, role: Role, connection: Weak<dyn Close>) -> bool {
         // While this is held, a review cannot pass between the check and the addition.
         let revoked_keys = self.revoked_keys.read();
-        if role == Role::Client && revoked_keys.contains(&presented.key) {
+        if revoked_keys.contains(&presented.key) {
             return false;
         }
         self.added.lock().push(Entry { presented, role, connection, accepted_by: None, is_vouched: false });
         true
+    }
+
+    pub fn is_revoked(&self, presented: &Presented) -> bool {
+        self.revoked_keys.read().contains(&presented.key)
     }
 
     /// Returns the bindings of the connections to and from `member`.
@@ -136,6 +140,15 @@ impl Watchlist {
         let entries = self.entries();
         let shared = entries.iter().filter(|entry| entry.role == Role::Peer(Some(member)));
         shared.filter_map(|entry| entry.presented.binding.clone()).collect()
+    }
+
+    /// Returns the keys that members have presented when this one dialled them. A caller's key does not
+    /// count, since a caller may only claim to be a member.
+    pub fn keys_of_members(&self) -> Vec<Vec<u8>> {
+        let entries = self.entries();
+        let dialled =
+            entries.iter().filter(|it| it.presented.name.is_some() && it.connection.strong_count() > 0);
+        dialled.map(|entry| entry.presented.key.clone()).collect()
     }
 
     /// Exempts connections from changes of the files, until the next call. `claimed` has the
@@ -195,7 +208,7 @@ impl Entry {
         if issuer.iter().chain(&member).any(|member| (decisions.is_removed)(*member)) {
             return Some("its certificate is that of a removed member");
         }
-        if self.role == Role::Client && decisions.revoked_keys.contains(key) {
+        if decisions.revoked_keys.contains(key) {
             return Some("its certificate is revoked");
         }
         let verifier = verifier.filter(|it| !self.is_vouched && self.accepted_by != Some(it.version()))?;

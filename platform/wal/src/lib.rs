@@ -232,6 +232,7 @@ mod real;
 mod recovery;
 mod replay;
 mod rewrite;
+mod rewrite_budget;
 mod scrub;
 mod segment;
 mod superblock;
@@ -247,6 +248,7 @@ pub use pool::Preparer;
 #[cfg(unix)]
 pub use real::{RealDisk, RealFile};
 pub use replay::Missing;
+pub use rewrite_budget::RewriteBudget;
 pub use superblock::Identity;
 pub use wal::{Metrics, Options, Position, Wal};
 

@@ -91,7 +91,8 @@ impl pb::backups_server::Backups for Backups {
         if closed_keyspaces && !directory.has_closed_keyspaces() {
             let change = Command::Keyspace(DirectoryChange::CloseKeyspaces(true));
             caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
-            resume(&caller).0.await_closing().await;
+            let enforced = caller.cluster().enforce(Vec::from_iter(directory.iter())).await;
+            enforced.map_err(|error| Status::aborted(format!("quorate: {error}")))?;
         }
         let left_out = settings::restore(caller.cluster(), &saved).await?;
         Ok(Response::new(pb::SettingsRestoreResponse { left_out }))

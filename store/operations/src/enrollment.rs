@@ -240,7 +240,6 @@ impl pb::enrollment_server::Enrollment for Enrollment {
         let (caller, _) = self.0.admit(request)?;
         caller.confirm_read().await?;
         let cluster = caller.cluster();
-        issuer(cluster)?;
         change(cluster, TrustChange::Erased { removals: rotation::removals(cluster) }).await?;
         Ok(Response::new(pb::AuthorityErasedResponse {}))
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `enrollment`, [`token`], `certificates` | clusters of `quorate init` and `quorate join` |
 //! | `revocation`, `rotation` | withdrawing certificates, and replacing the authority |
+//! | `exposure` | the secrets that removed members' disks have |
 //! | `defaults` | what every cluster sets by itself |
 //! | `applications` | `quorate app` |
 //! | `trash` | `quorate trash` |
@@ -25,6 +26,7 @@ mod console;
 mod defaults;
 mod enrollment;
 mod events;
+mod exposure;
 mod revocation;
 mod rotation;
 mod routes;

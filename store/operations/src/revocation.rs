@@ -1,24 +1,21 @@
-//! Revokes clients' certificates, and closes the connections of all that are withdrawn.
+//! Revokes certificates, and closes the connections of all that are withdrawn.
 //!
-//! Each member reviews its [watchlist](quorate_tls::watchlist) every second, and at once when a command asks.
-//! A revocation counts on the client ports only. On the peer port it could cut a member off from the log in
-//! which it would be undone, and members that are started with flags may all share one certificate.
+//! Each member reviews its [watchlist](quorate_tls::watchlist) every second, and before it confirms a change
+//! of the revoked keys to [`Cluster::enforce`]. A revocation counts on the peer port, too. So a key that a
+//! member uses there cannot be revoked: that would cut it off from the log in which it could be undone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use quorate_admin::confirm_read;
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_kv::trust::{Fingerprint, Revocation, Trust, TrustChange};
 use quorate_node::Cluster;
 use quorate_node::identity::unix_seconds;
-use quorate_node::rpc::Interface;
-use quorate_protocol::{NodeId, layout};
-use quorate_tls::authority::{MEMBER_NAME, parse_certificate};
+use quorate_protocol::NodeId;
+use quorate_tls::authority::{MEMBER_NAME, parse_certificate, read_certificate};
 use quorate_tls::certificate::{common_name, is_authority, key_fingerprint};
 use quorate_tls::watchlist::Decisions;
 use tokio::task::spawn_blocking;
@@ -30,23 +27,6 @@ use crate::service::Operations;
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 const FINGERPRINT_BYTES: usize = 32;
 const MAX_NAME_BYTES: usize = 64;
-
-/// Asks a member to catch up with the directory, and to review its connections.
-struct Reviews;
-
-pub struct Empty {}
-
-layout!(
-    struct Empty {}
-);
-
-impl Interface for Reviews {
-    const PREFIX: &'static [u8] = b"\0trust-review";
-
-    type Request = Empty;
-    type Response = Empty;
-    type Error = Empty;
-}
 
 /// Closes this member's connections whose certificate is withdrawn. It blocks.
 pub fn review_now(operations: &Operations) {
@@ -68,6 +48,14 @@ pub fn review_now(operations: &Operations) {
     });
 }
 
+/// Runs [`review_now`] unless the last review had the keys that `trust` revokes.
+pub fn follow(operations: &Operations, trust: &Trust) {
+    let is_reviewed = operations.reviewing.lock().iter().eq(trust.revoked.keys());
+    if !is_reviewed {
+        review_now(operations);
+    }
+}
+
 /// Runs [`review_now`] on a thread that may block.
 ///
 /// # Errors
@@ -86,32 +74,12 @@ pub async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-pub fn serve(cluster: &Arc<Cluster>) {
-    let own = Arc::clone(cluster);
-    cluster.rpc.serve::<Reviews, _>(&cluster.node.runtime, move |Empty {}| {
-        let cluster = Arc::clone(&own);
-        async move {
-            confirm_read(&cluster).await.map_err(|_| Empty {})?;
-            review(&cluster).await.map(|()| Empty {}).map_err(|_| Empty {})
-        }
-    });
-}
-
-/// Has all members act on the directory. Returns the names of those that have not confirmed it.
-async fn spread(cluster: &Arc<Cluster>) -> Result<Vec<String>, Status> {
-    let members = cluster.members();
-    // A member that has never started catches up before it serves.
-    let others = members.iter().filter(|it| it.is_started() && it.id != cluster.member());
-    let calls = others.map(|member| {
-        let id = member.id;
-        let caller = Arc::clone(cluster);
-        // `Rpc::call` must not be cancelled, so it runs in a task of its own.
-        let call = cluster.node.runtime.spawn(async move { caller.rpc.call::<Reviews>(id, &Empty {}).await });
-        async move { (!matches!(call.await, Ok(Ok(Ok(_))))).then(|| member.name.clone()) }
-    });
-    let calls = join_all(calls);
-    review(cluster).await?;
-    Ok(calls.await.into_iter().flatten().collect())
+/// Returns the keys that this member, and those that it reaches, use on the peer port. It blocks.
+fn keys_of_members(cluster: &Cluster) -> Vec<Fingerprint> {
+    let tls = &cluster.node.config.peer_tls;
+    let files = tls.cert_file.iter().chain(&tls.client_cert_file);
+    let own = files.filter_map(|file| key_fingerprint(&read_certificate(file).ok()?));
+    own.chain(cluster.node.peers.watchlist.keys_of_members()).collect()
 }
 
 fn unhex(text: &str) -> Option<Fingerprint> {
@@ -166,6 +134,11 @@ pub async fn revoke(
     request: &pb::CertificateRevokeRequest,
 ) -> Result<pb::CertificateRevokeResponse, Status> {
     let keys = requested(request).map_err(|why| Status::invalid_argument(format!("quorate: {why}")))?;
+    let own = Arc::clone(cluster);
+    let in_use = spawn_blocking(move || keys_of_members(&own)).await.map_err(|_| ApiError::Stopped)?;
+    if in_use.iter().any(|key| keys.contains_key(key)) {
+        return Err(refuse("a member uses this key: first remove it, or restart it with another key"));
+    }
     change(cluster, TrustChange::Revoke(keys.clone())).await?;
     let directory = cluster.directory();
     let revoked = keys.keys().map(|key| directory.trust().revoked.get_key_value(key).map(message));
@@ -173,7 +146,7 @@ pub async fn revoke(
         let most = Trust::MAX_REVOKED;
         refuse(format_args!("{most} keys are revoked: reinstate those whose certificates have all expired"))
     })?;
-    Ok(pb::CertificateRevokeResponse { revoked, unconfirmed: spread(cluster).await? })
+    Ok(pb::CertificateRevokeResponse { revoked })
 }
 
 pub async fn reinstate(
@@ -185,5 +158,6 @@ pub async fn reinstate(
         Status::not_found("quorate: no such key is revoked: see `quorate certificate list`")
     })?;
     change(cluster, TrustChange::Reinstate(key)).await?;
-    Ok(pb::CertificateReinstateResponse { unconfirmed: spread(cluster).await? })
+    cluster.await_members().await;
+    Ok(pb::CertificateReinstateResponse {})
 }

@@ -20,7 +20,7 @@ use quorate_kv::trust::{Fingerprint, Rotation, Stage, TrustChange};
 use quorate_node::Cluster;
 use quorate_node::rpc::Interface;
 use quorate_node::workers::report_failure;
-use quorate_protocol::NodeId;
+use quorate_protocol::{NodeId, layout};
 use quorate_tls::TlsError;
 use quorate_tls::authority::ClusterAuthority;
 use quorate_tls::watchlist::Binding;
@@ -28,9 +28,15 @@ use tokio::task::spawn_blocking;
 use tonic::{Code, Status};
 
 use crate::enrollment::{change, check_level, hex, issuer, operations, refuse};
-use crate::revocation::{self, Empty};
+use crate::{exposure, revocation};
 
 const INTERVAL: Duration = Duration::from_millis(500);
+
+struct Empty {}
+
+layout!(
+    struct Empty {}
+);
 
 /// Hands a member the new authority, with its key, in PEM.
 struct Offers;
@@ -160,6 +166,12 @@ async fn advance(cluster: &Cluster) -> Result<(), Status> {
         Some((rotation.next_step(meta.members.iter().map(|member| member.id))?, rotation.clone()))
     });
     let Some((step, rotation)) = step.flatten() else { return Ok(()) };
+    // From the command's end on, a new secret must not count as exposed. A failure is made up for later.
+    if rotation.stage == Stage::Retiring && rotation.removals > cluster.directory().trust().exposure.removals
+    {
+        let operations = operations(cluster)?;
+        _ = exposure::update(&operations.cluster, operations.registry, rotation.removals).await;
+    }
     change(cluster, step).await?;
     let news = match rotation.stage {
         Stage::Trusting => "all members trust it, and begin to sign with it",
@@ -290,8 +302,8 @@ pub fn warning(cluster: &Cluster) -> Option<String> {
             Some("The old authority is still trusted: `quorate authority rotate --finish` ends that.".into())
         }
         None => (exposed_disks(cluster) > 0).then(|| {
-            "A removed member's disk has the authority's key: run `quorate authority rotate`, or erase it and \
-             run `quorate authority erased`."
+            "A removed member's disk has the authority's key and the other secrets: erase it and run `quorate \
+             authority erased`, or begin with `quorate authority rotate`."
                 .into()
         }),
     }

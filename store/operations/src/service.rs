@@ -7,6 +7,7 @@ use std::time::Duration;
 use prometheus_client::metrics::MetricType::Gauge;
 use quorate_admin::{BuildResult, Registry};
 use quorate_config::{ClusterState, Config};
+use quorate_kv::Directory;
 use quorate_kv::trust::Fingerprint;
 use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder};
 use quorate_node::metrics::family::{Family, Value, one};
@@ -20,7 +21,7 @@ use tonic::Status;
 
 use crate::applications::upkeep;
 use crate::certificates::{self, Issuer};
-use crate::{defaults, enrollment, events, revocation, rotation, trash, voters};
+use crate::{defaults, enrollment, events, exposure, revocation, rotation, trash, voters};
 
 const OBSERVATION_INTERVAL: Duration = Duration::from_secs(2);
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -70,7 +71,7 @@ impl ServiceBuilder for Builder {
 
 pub struct Operations {
     pub cluster: Arc<Cluster>,
-    registry: &'static Registry,
+    pub registry: &'static Registry,
     pub issuer: Option<Arc<Issuer>>,
     /// The revoked keys at the last review. It is held from reading the directory until acting on it, so that
     /// older decisions never follow newer ones.
@@ -120,7 +121,6 @@ impl Service for Operations {
             node.workers
                 .spawn(&node.runtime, ("authority", Box::pin(rotation::run(Arc::clone(&self.cluster)))));
         }
-        revocation::serve(&self.cluster);
         node.workers
             .spawn(&node.runtime, ("revocations", Box::pin(revocation::run(Arc::clone(&self.cluster)))));
         node.spawn_when_ready(
@@ -130,6 +130,8 @@ impl Service for Operations {
         node.spawn_when_ready(&node.runtime, ("observation", Box::pin(Arc::clone(&self).observe())));
         let identity = defaults::establish_identity(Arc::clone(&self.cluster));
         node.spawn_when_ready(&node.runtime, ("identity", Box::pin(identity)));
+        let secrets = exposure::run(Arc::clone(&self.cluster), self.registry);
+        node.spawn_when_ready(&node.runtime, ("exposed-secrets", Box::pin(secrets)));
         let selection = voters::select(Arc::clone(&self.cluster));
         node.spawn_when_ready(&node.runtime, ("voters", Box::pin(selection)));
         for (name, duty) in DUTIES {
@@ -167,10 +169,15 @@ impl Service for Operations {
         })
     }
 
+    fn before_replicas_change(&self, directory: &Directory) {
+        revocation::follow(self, directory.trust());
+    }
+
     fn warnings(&self) -> Vec<String> {
         let auth = self.cluster.users().unwrap_or_default();
         let mut warnings = certificates::warnings(&self.cluster.node.config);
         warnings.extend(self.issuer.iter().filter_map(|_| rotation::warning(&self.cluster)));
+        warnings.extend(exposure::warnings(&self.cluster));
         warnings.extend(voters::warnings(&self.cluster));
         // The status has just taken a survey.
         if let Some(assessed) = self.cluster.last_survey(std::time::Duration::MAX) {

@@ -72,6 +72,28 @@ fn the_first_stage_waits_for_the_operator_and_can_be_superseded() {
     assert_eq!(trust.rotation, after([begin(8)]).rotation);
 }
 
+fn expose(removals: u64, digest: u64) -> TrustChange {
+    let secret = ExposedSecret { kind: SecretKind::Application, name: "shop".into() };
+    TrustChange::Expose { removals, secrets: [(digest, secret)].into() }
+}
+
+#[test]
+fn a_secret_is_exposed_until_it_is_replaced_or_all_disks_with_it_are_erased() {
+    let mut trust = Trust::default();
+    for (change, digests) in [
+        (expose(1, 7), &[7][..]),
+        (expose(2, 8), &[7, 8]),
+        (TrustChange::Replaced(vec![7]), &[8]),
+        (expose(2, 7), &[8]),
+        (TrustChange::Erased { removals: 1 }, &[8]),
+        (TrustChange::Erased { removals: 3 }, &[]),
+        (expose(3, 9), &[]),
+    ] {
+        trust.change(&change);
+        assert_eq!(Vec::from_iter(trust.exposure.secrets.keys().copied()), digests, "{change:?}");
+    }
+}
+
 #[test]
 fn the_encodings_never_change() {
     let changes = [
@@ -85,6 +107,8 @@ fn the_encodings_never_change() {
         TrustChange::Advance { authority: vec![9], stage: Stage::Signing },
         TrustChange::Advance { authority: vec![9], stage: Stage::Retiring },
         TrustChange::Erased { removals: 1 },
+        expose(2, 7),
+        TrustChange::Replaced(vec![8]),
     ];
     check("tests/encodings/trust-level-8.txt", &Form::of(variant), [after(changes.clone())]);
     check(

@@ -7,9 +7,11 @@
 //! 3. An outdated member that finds itself in the record has applied the change. Once the requests that it
 //!    has admitted before have expired, it ends its own record.
 //!
+//! Below level 8 there is no such record, so only the first step is taken.
+//!
 //! Leases would bound how stale a member can be, but every group would then stop with the first one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -57,6 +59,21 @@ impl Interface for Confirmations {
     type Error = Empty;
 }
 
+/// The form in which members confirm below level 8. The keyspaces' service answers it, with an empty map.
+enum CatchUp {
+    Now,
+}
+
+layout!(enum CatchUp "access: unknown request" { 2 => Now });
+
+impl Interface for CatchUp {
+    const PREFIX: &'static [u8] = b"\0access";
+
+    type Request = CatchUp;
+    type Response = BTreeMap<u64, u64>;
+    type Error = Empty;
+}
+
 #[derive(Default)]
 pub(super) struct Enforcement {
     /// The index of the first group's log up to which the services have followed the directory.
@@ -81,7 +98,7 @@ pub enum NotInEffect {
 
 impl Cluster {
     /// Waits until all that this member has applied in the first group is in effect in the groups that are
-    /// `concerned`, each with its name in the directory. Does nothing below level 8.
+    /// `concerned`, each with its name in the directory.
     ///
     /// # Errors
     /// Fails if members that have not confirmed it may be a quorum of such a group, or if they cannot be
@@ -91,6 +108,9 @@ impl Cluster {
         concerned: Vec<(&str, &DirectoryEntry)>,
     ) -> Result<(), NotInEffect> {
         if self.node.level.get() < levels::OUTDATED_MEMBERS {
+            for member in self.await_members().await {
+                tracing::info!(member = self.members().name_of(member), "a change is not confirmed");
+            }
             return Ok(());
         }
         // The change is made, so this task goes on even if the caller gives up.
@@ -110,11 +130,22 @@ impl Cluster {
         Err(NotInEffect::Groups { groups, members })
     }
 
+    /// Waits until the members have followed all that this one has applied in the first group, and returns
+    /// those that have not in time. It bars none, so it suffices only for a change that takes nothing away.
+    pub async fn await_members(self: &Arc<Self>) -> Vec<u64> {
+        self.unconfirmed(&self.started_members()).await
+    }
+
+    /// A member that has never started catches up before it serves.
+    fn started_members(&self) -> Vec<u64> {
+        self.members().iter().filter(|it| it.is_started()).map(|it| it.id).collect()
+    }
+
     /// Returns the members that have not confirmed, after all others have barred them.
     async fn confirm_or_bar(self: Arc<Self>) -> Result<Vec<u64>, NotApplied> {
         let index = self.applied_index();
         let before = self.directory();
-        let mut asked = Vec::from_iter(self.members().iter().filter(|it| it.is_started()).map(|it| it.id));
+        let mut asked = self.started_members();
         let mut outdated = Vec::new();
         loop {
             self.await_return().await?;
@@ -202,8 +233,17 @@ impl Cluster {
     async fn call_to_confirm(self: Arc<Self>, through: u64, confirm: Confirm) -> bool {
         let deadline = Instant::now() + self.confirmation_timeout();
         while self.can_ask(through) && Instant::now() < deadline {
-            match self.rpc.call::<Confirmations>(through, &confirm).await {
-                Ok(answer) => return answer.is_ok(),
+            let answer = match self.node.level.get() {
+                levels::OUTDATED_MEMBERS.. => {
+                    self.rpc.call::<Confirmations>(through, &confirm).await.map(|it| it.is_ok())
+                }
+                levels::ACCESS_CALLS.. if through == confirm.member => {
+                    self.rpc.call::<CatchUp>(through, &CatchUp::Now).await.map(|it| it.is_ok())
+                }
+                _ => return false,
+            };
+            match answer {
+                Ok(is_confirmed) => return is_confirmed,
                 // The peer may not have followed this member's return yet.
                 Err(_) => sleep(RETRY_INTERVAL).await,
             }

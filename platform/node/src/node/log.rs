@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use quorate_group::cluster::DELETED;
 use quorate_protocol::{Entry, LogId, Outbox, Seq, WriteOp};
-use quorate_wal::{RealDisk, Wal, WalError};
+use quorate_wal::{RealDisk, RewriteBudget, Wal, WalError};
 
 use super::NodeContext;
 use super::groups::GroupId;
@@ -29,7 +29,6 @@ use super::log_input::LogInput;
 use super::mailbox::Receiver;
 use super::peers::link::cork;
 use super::peers::registry::GroupMessage;
-use super::rewrite_budget::RewriteBudget;
 use super::scrubbing::Scrubber;
 
 /// After this long without a write the log is sealed: a further frame is written, which proves that the last

@@ -51,6 +51,15 @@ impl Replica {
         self.view.with_membership(|membership| self.node.peers.detector().is_cut_off(membership, leader))
     }
 
+    /// Returns true if the leader or a quorum answers. Unlike [`is_cut_off`](Self::is_cut_off), this notices
+    /// a partition before a command that bars this member has returned.
+    pub fn is_in_contact(&self) -> bool {
+        let peers = &self.node.peers;
+        let holds = |id: NodeId| id.0 == self.member() || peers.is_responsive(id);
+        self.leadership.leader().is_some_and(|leader| peers.is_responsive(NodeId(leader)))
+            || self.view.with_membership(|membership| membership.has_write_quorum(holds))
+    }
+
     /// Waits for a request, or returns `None` once this replica is cut off from its group. That suits clients
     /// which try another member only after an error.
     pub async fn unless_cut_off<T>(&self, request: impl Future<Output = T>) -> Option<T> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::cluster::{ADMIN_TOKEN_VARIABLE, bare};
-use quorate_harness::{Cluster, Process, Setup, TIMEOUT, process};
+use quorate_harness::{Cluster, Process, Setup, TIMEOUT, process, raw};
 
 use crate::common::program;
 use crate::http::Exchange;
@@ -83,6 +83,54 @@ fn a_call_that_is_held_back_is_judged_when_it_is_complete() {
         assert!(answer.header("grpc-message").contains("admin%20token"), "after {meanwhile}: {answer:?}");
         assert!(!cluster.ok(0, &["role", "list"]).contains("intruder"));
     }
+}
+
+#[test]
+fn no_call_slips_through_just_after_the_first_login() {
+    let cluster = Cluster::start(Setup::new(program(), 1).flag("--bcrypt-cost=4"));
+    let ok = |line: &str| cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT);
+    for line in
+        ["keyspace create t", "user add root:t --keyspace t", "user grant-role root root --keyspace t"]
+    {
+        ok(line);
+    }
+    let endpoint = cluster.endpoint(0);
+    let message = pb::AuthRoleAddRequest { name: "intruder".into() }.encode_to_vec();
+    let body = [&[0, 0, 0, 0, message.len() as u8], &message[..]].concat();
+    let headers = format!("Content-Type: application/grpc\r\nContent-Length: {}\r\n", body.len());
+    for pause_ms in 0..10 {
+        let mut call = Exchange::begin(&endpoint, "POST /etcdserverpb.Auth/RoleAdd", &headers, b"");
+        std::thread::sleep(Duration::from_millis(pause_ms));
+        let enabled =
+            Exchange::begin(&endpoint, "POST /v3/auth/enable", "quorate-keyspace: t\r\n", b"{}").finish();
+        assert_eq!(enabled.status, 200, "{enabled:?}");
+        call.send(&body);
+        let answer = call.finish();
+        assert!(answer.header("grpc-message").contains("admin%20token"), "{answer:?}");
+        ok("auth disable --keyspace t --user root:t");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_has_waited_for_its_turn_needs_the_login_of_that_time() {
+    let cluster = Cluster::start(Setup::new(program(), 1).flag("--bcrypt-cost=4"));
+    for key in 0..12 {
+        cluster.raw(0).call(raw::put(key.to_string(), vec![7; 1 << 20])).await.expect("a put");
+    }
+    // A member sends four at a time, and these are not read to their end.
+    let mut stalled = Vec::new();
+    for _ in 0..4 {
+        let mut parts = cluster.raw(0).receive(&pb::SnapshotRequest {}).await.expect("a stream");
+        parts.next().await.expect("a part");
+        stalled.push(parts);
+    }
+    let stranger = raw::stranger(&cluster.endpoint(0));
+    let mut waiting = stranger.receive(&pb::SnapshotRequest {}).await.expect("a stream");
+    for line in ["user add root:secret", "auth enable", "put private value --user root:secret"] {
+        cluster.ok(0, &Vec::from_iter(line.split(' ')));
+    }
+    drop(stalled);
+    assert!(waiting.next().await.is_err(), "the stranger gets the snapshot");
 }
 
 #[test]

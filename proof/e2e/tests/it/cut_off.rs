@@ -3,10 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_api::proto::etcdserverpb::AuthenticateRequest;
+use quorate_api::proto::etcdserverpb::{AuthenticateRequest, RangeRequest, WatchCreateRequest};
+use quorate_api::proto::quorate::LogOutRequest;
 use quorate_harness::proxy::Proxies;
-use quorate_harness::raw::{self, Raw};
-use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_harness::raw::{self, Raw, Watching};
+use quorate_harness::{Cluster, TIMEOUT, run_async, wait_until};
 
 use crate::common::setup;
 use crate::files::outages::said;
@@ -95,6 +96,95 @@ fn a_command_through_a_barred_member_bars_no_other() {
 #[test]
 fn a_member_that_has_missed_a_revocation_serves_no_keyspace_until_it_has_caught_up() {
     miss_a_revocation(|_| {});
+}
+
+/// Starts three members with the keyspace `k`, in which `ann` may read `a`.
+fn with_users() -> Network {
+    let network = Network::start(3);
+    network.place("m0 m1 m2", 2);
+    for line in [
+        "put a 1",
+        "user add root:root",
+        "user add ann:ann",
+        "role add r",
+        "role grant-permission r read a",
+        "user grant-role ann r",
+        "auth enable",
+    ] {
+        network.retry(0, line);
+    }
+    network
+}
+
+async fn log_in(member: &Raw, name: &str) -> String {
+    member
+        .call(AuthenticateRequest { name: name.into(), password: name.into() })
+        .await
+        .expect("a login")
+        .token
+}
+
+#[test]
+fn a_member_that_is_cut_off_serves_stale_reads_only_to_root() {
+    let network = with_users();
+    run_async(async {
+        let member = network.cluster.raw(2);
+        let root = log_in(&member, "root").await;
+        let ann = log_in(&member, "ann").await;
+        let stale = || RangeRequest { serializable: true, ..raw::range("a", "") };
+        let keyspaces = [member.clone(), member.with_keyspace("k")];
+        for keyspace in &keyspaces {
+            keyspace.with_token(&ann).call(stale()).await.expect("she has the right");
+        }
+        network.cut(&[2], &[0, 1]);
+        network.retry(0, "put needed x --user root:root");
+        network
+            .run(0, "user delete ann --user root:root --command-timeout=60s")
+            .expect("a majority confirms it");
+        for keyspace in &keyspaces {
+            let deleted = keyspace.with_token(&ann);
+            deleted.call(stale()).await.expect_err("she is deleted");
+            for level in ["any", "session=1", "bounded=3600000"] {
+                deleted.with("quorate-consistency", level).call(raw::range("a", "")).await.expect_err(level);
+            }
+            let history = WatchCreateRequest { key: "a".into(), start_revision: 1, ..Default::default() };
+            let opened =
+                tokio::time::timeout(Duration::from_millis(500), Watching::open(&deleted, history)).await;
+            assert!(opened.is_err(), "she watches the past");
+            assert_eq!(keyspace.with_token(&root).call(stale()).await.expect("a rescue").count, 1);
+        }
+    });
+}
+
+#[test]
+fn a_logout_bars_a_member_that_is_cut_off() {
+    let network = with_users();
+    run_async(async {
+        let member = network.cluster.raw(0).with_keyspace("k");
+        let ann = log_in(&member, "ann").await;
+        network.cut(&[2], &[0, 1]);
+        network.retry(0, "put needed x --user root:root");
+        member.with_token(&ann).call(LogOutRequest {}).await.expect("a majority confirms it");
+        assert!(network.has_barred(0, "m2"));
+    });
+}
+
+#[test]
+fn a_logout_from_a_keyspace_with_users_fails_unless_all_replicas_confirm_it() {
+    let network = Network::start(3);
+    run_async(async {
+        network.place("m0 m1 m2", 2);
+        network.retry(0, "user add root:root --keyspace k");
+        network.retry(0, "auth enable --keyspace k");
+        let member = network.cluster.raw(0).with_keyspace("k");
+        let first = log_in(&member, "root").await;
+        let second = log_in(&member, "root").await;
+        member.with_token(&first).call(LogOutRequest {}).await.expect("all confirm it");
+        network.cut(&[2], &[0, 1]);
+        network.retry(0, "put needed x --keyspace k --user root:root");
+        let refusal = member.with_token(&second).call(LogOutRequest {}).await.expect_err("m2 has the token");
+        assert!(refusal.message().contains("has not confirmed"), "{refusal}");
+    });
 }
 
 mod long {

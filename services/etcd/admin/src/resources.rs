@@ -9,7 +9,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_etcd_host::grpc::admission::Caller;
 use quorate_etcd_host::keyspace::KeyspaceReplica;
 use quorate_kv::application::{Application, Resource};
-use quorate_kv::{Command, Deletion, DirectoryChange, GroupSettings};
+use quorate_kv::{Command, DirectoryChange, GroupSettings};
 use quorate_node::Cluster;
 use quorate_node::groups::FIRST_GROUP;
 use tonic::{Status, async_trait};
@@ -66,7 +66,7 @@ impl Resources for Keyspaces {
     /// Each member checks callers against its own replica of the applications, so this waits for all that
     /// answer.
     async fn follow(&self, cluster: &Arc<Cluster>, _: &Application) -> Result<(), Status> {
-        default_keyspace(cluster)?.await_members().await;
+        cluster.await_members().await;
         Ok(())
     }
 
@@ -82,18 +82,6 @@ impl Resources for Keyspaces {
         ];
         variables.extend(access.ca_variable("ETCDCTL_CACERT", first));
         variables
-    }
-
-    async fn restore(
-        &self,
-        cluster: &Arc<Cluster>,
-        item: &Item,
-        port: u16,
-        replaced: Option<Deletion>,
-    ) -> Result<(), Status> {
-        trash::restore_group(cluster, item, port, replaced).await?;
-        default_keyspace(cluster)?.await_members().await;
-        Ok(())
     }
 
     async fn prepare_restore(&self, cluster: &Arc<Cluster>, item: &Item) -> Result<(), Status> {

@@ -47,6 +47,10 @@ struct TokenTable {
     tokens: HashMap<Bytes, Token>,
     /// The size of the table at which expired tokens are next removed.
     sweep_at: usize,
+    /// The index of the entry that has issued the newest simple token.
+    newest: u64,
+    /// The value of `newest` when all tokens were last forgotten.
+    ended_up_to: u64,
 }
 
 struct Token {
@@ -152,7 +156,9 @@ impl Tokens {
     pub fn remember(&self, token: &Secret, user: &str, revision: u64, now_ms: u64) {
         let user = Bytes::copy_from_slice(user.as_bytes());
         let known = Token { user, revision, expires_ms: (now_ms + self.ttl_ms).into(), is_ended: false };
-        self.simple.write().insert(token.0.clone(), known, now_ms);
+        let mut simple = self.simple.write();
+        simple.newest = simple.newest.max(self.issued_by(&token.0).unwrap_or(0));
+        simple.insert(token.0.clone(), known, now_ms);
     }
 
     /// Ends a simple token. It is remembered for a time to live, so that its streams notice.
@@ -163,12 +169,17 @@ impl Tokens {
     }
 
     pub fn is_ended(&self, token: &[u8]) -> bool {
-        self.simple.read().tokens.get(token).is_some_and(|known| known.is_ended)
+        let simple = self.simple.read();
+        self.issued_by(token).is_some_and(|entry| entry <= simple.ended_up_to)
+            || simple.tokens.get(token).is_some_and(|known| known.is_ended)
     }
 
+    /// Ends all simple tokens, also those that have expired while their streams go on.
     pub fn forget_all(&self) {
-        self.simple.write().tokens.clear();
         self.verified.write().tokens.clear();
+        let mut simple = self.simple.write();
+        simple.tokens.clear();
+        simple.ended_up_to = simple.newest;
     }
 }
 

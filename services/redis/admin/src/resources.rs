@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_admin::resources::{
-    Access, Resources, SECRET_DIGITS, Variables, free_port, owned_groups, random_digits,
+    Access, Resources, SECRET_DIGITS, StoredSecret, Variables, free_port, owned_groups, random_digits,
 };
 use quorate_api::proto::quorate as pb;
 use quorate_kv::application::{Application, Resource};
@@ -92,6 +92,10 @@ impl Resources for Caches {
         }
         // A cache without a leader must not keep a revocation from the others.
         futures_util::future::join_all(steps).await.into_iter().collect()
+    }
+
+    async fn secrets(&self, cluster: &Arc<Cluster>) -> Result<Vec<StoredSecret>, Status> {
+        crate::users::passwords(cluster).await
     }
 
     fn variables(&self, cluster: &Cluster, access: &Access<'_>) -> Variables {

@@ -3,9 +3,11 @@
 //! A cache checks its own users, so that it needs no other group for a login. Those whose names have the form
 //! of an application's login are derived from the applications, and all others are left alone.
 
+use quorate_admin::resources::StoredSecret;
 use quorate_admin::{confirm_read, users};
-use quorate_kv::GroupKind;
 use quorate_kv::application::{Credential, LOGIN_PREFIX, Privilege, Resource};
+use quorate_kv::trust::SecretKind;
+use quorate_kv::{GroupKind, original_name};
 use quorate_node::Cluster;
 use quorate_resp::Frame;
 use tonic::Status;
@@ -69,6 +71,30 @@ pub async fn has_login(cluster: &Cluster, id: Option<u32>) -> bool {
         }
     }
     false
+}
+
+/// Lists the hashed passwords of all caches, except the copies of applications' secrets.
+pub async fn passwords(cluster: &Cluster) -> Result<Vec<StoredSecret>, Status> {
+    let directory = cluster.directory();
+    let mut passwords = Vec::new();
+    for (name, entry) in Vec::from_iter(directory.of_kind(GroupKind::Cache)) {
+        if directory.is_further_shard(entry.id) {
+            continue;
+        }
+        let Frame::Array(users) = command(cluster, entry.id, &["ACL", "LIST"]).await? else {
+            return Err(Status::internal("quorate: a cache does not list its users"));
+        };
+        for user in &users {
+            let Frame::Bulk(line) = user else { continue };
+            let line = String::from_utf8_lossy(line);
+            let mut words = line.split(' ').skip(1);
+            if words.next().is_some_and(|user| !is_login(user)) {
+                let password = |hash| StoredSecret::new(SecretKind::CachePassword, original_name(name), hash);
+                passwords.extend(words.filter(|word| word.starts_with('#')).map(password));
+            }
+        }
+    }
+    Ok(passwords)
 }
 
 fn is_unrestricted_default(line: &[u8]) -> bool {

@@ -10,6 +10,7 @@ mod erasure;
 mod keys;
 mod master_keys;
 mod objects;
+pub mod secrets;
 mod status;
 mod versions;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use quorate_admin::resources::{Access, OwnedGroup, Resources, Variables, owned_groups};
+use quorate_admin::resources::{Access, OwnedGroup, Resources, StoredSecret, Variables, owned_groups};
 use quorate_admin::service;
 use quorate_admin::trash::Item;
 use quorate_api::proto::quorate as pb;
@@ -68,6 +68,10 @@ impl Resources for Buckets {
             check_unlocked(cluster, &bucket.name).await?;
         }
         Ok(())
+    }
+
+    async fn secrets(&self, cluster: &Arc<Cluster>) -> Result<Vec<StoredSecret>, Status> {
+        crate::files::secrets::list(cluster).await
     }
 
     fn variables(&self, cluster: &Cluster, access: &Access<'_>) -> Variables {

@@ -84,7 +84,12 @@ impl Action {
                 return context.output.show(&json!({ "certificate": bundle }), &bundle);
             }
             Action::Rotate(rotate) => return rotate.run(context).await,
-            Action::Erased => _ = context.client.write(&pb::AuthorityErasedRequest {}).await?,
+            Action::Erased => {
+                context.client.write(&pb::AuthorityErasedRequest {}).await?;
+                if !is_own(context).await {
+                    return context.output.show(&json!({ "exposed_disks": 0 }), "Recorded\n");
+                }
+            }
         }
         show(context, &context.client.read(&pb::AuthorityStatusRequest {}).await?)
     }
@@ -106,8 +111,8 @@ impl Rotate {
         match status.next.is_empty() {
             true => eprintln!(
                 "Keep a copy of the new tls/ca-key.pem and tls/ca.pem. Clients need only that ca.pem.\n\
-                 If a disk is lost or stolen, now run `quorate app rotate` for each application, and replace \
-                 other\naccess keys of S3, the passwords and the master key."
+                 `quorate status` names the secrets that a removed member's disk still has. If a disk was \
+                 copied,\nreplace all secrets: of applications, access keys, passwords and the master key."
             ),
             false => eprintln!("Give every client the new ca.pem, which `quorate authority bundle` prints."),
         }

@@ -1,4 +1,4 @@
-//! `quorate certificate`: revokes the certificates of clients.
+//! `quorate certificate`: revokes the certificates of clients and of former members.
 
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ pub struct Certificate {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
-    /// Refuse a certificate, and every other with its key, on all client ports, and close their connections
+    /// Refuse a certificate, and every other with its key, on all ports, and close their connections
     Revoke {
         /// The certificate, in PEM
         file: PathBuf,
@@ -56,7 +56,6 @@ impl Action {
                     }
                     answer => answer?,
                 };
-                check_confirmed(&answer.unconfirmed)?;
                 let line =
                     |it: &pb::RevokedCertificate| format!("Revoked the key {} of {}\n", it.key, name(it));
                 context
@@ -72,9 +71,7 @@ impl Action {
                 context.output.show_rows(&printable, &["KEY", "NAME", "REVOKED"], &rows, with_commas)
             }
             Action::Reinstate { fingerprint: key } => {
-                let answer =
-                    context.client.write(&pb::CertificateReinstateRequest { key: key.clone() }).await?;
-                check_confirmed(&answer.unconfirmed)?;
+                context.client.write(&pb::CertificateReinstateRequest { key: key.clone() }).await?;
                 context.output.show(&json!({ "key": key }), format!("Reinstated the key {key}\n"))
             }
         }
@@ -83,17 +80,6 @@ impl Action {
 
 fn name(revoked: &pb::RevokedCertificate) -> String {
     escaped(&revoked.name)
-}
-
-fn check_confirmed(unconfirmed: &[String]) -> Result<(), ClientError> {
-    if unconfirmed.is_empty() {
-        return Ok(());
-    }
-    Err(ClientError::Input(format!(
-        "the change is recorded, but not confirmed by {}\n  a member that is down applies it before it serves \
-         again; one that is cut off has not applied it, so stop that",
-        unconfirmed.join(", ")
-    )))
 }
 
 fn in_json(revoked: &[pb::RevokedCertificate]) -> Value {

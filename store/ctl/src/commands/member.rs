@@ -107,14 +107,11 @@ impl Members {
 fn explain_rest(has_authority: bool, answer: &pb::MemberRemoveResponse) {
     let mut urls = answer.members.iter().flat_map(|member| &member.peer_ur_ls);
     if has_authority {
-        eprintln!("Its disk still has the authority's key, and the secrets of applications.");
+        eprintln!("Its disk still has the authority's key, and the cluster's other secrets.");
         eprintln!("  Once its data is no longer needed, erase it, and run `quorate authority erased`.");
-        eprintln!(
-            "  If it is lost or stolen, run `quorate authority rotate`, and `quorate app rotate` for each"
-        );
-        eprintln!("  application. Then replace other access keys of S3, the passwords and the master key.");
+        eprintln!("  If it is lost or stolen, run `quorate authority rotate`, and then `quorate status`.");
     } else if urls.any(|url| url.starts_with("https:")) {
-        eprintln!("Its certificates are still valid: add them to --peer-crl-file and --client-crl-file.");
+        eprintln!("Its certificates are still valid: `quorate certificate revoke FILE` ends that.");
     }
 }
 

@@ -198,6 +198,7 @@ fn shake_hands(peers: &Peers, to: NodeId, socket: TcpStream, host: Option<&str>)
     socket.set_nodelay(true)?;
     let tracked = peers.track(to, &socket);
     let mut socket = peers.tls.connect(socket, host, TIMEOUT)?;
+    socket.check_revocation(&peers.watchlist)?;
     socket.socket().set_write_timeout(Some(TIMEOUT))?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     write_all(&mut socket, &peers.local.hello(to, false).to_frame())?;
@@ -206,7 +207,7 @@ fn shake_hands(peers: &Peers, to: NodeId, socket: TcpStream, host: Option<&str>)
         group.removed_by_peers();
     }
     checked.map_err(io::Error::other)?;
-    socket.watch(&peers.watchlist, Some(to.0));
+    socket.watch(&peers.watchlist, Some(to.0))?;
     drop(tracked);
     Ok(socket)
 }

@@ -23,6 +23,8 @@ use quorate_tls::{Client, Deadline, Server};
 /// The maximum number of buffers that are encrypted in one call.
 const SEALED_AT_ONCE: usize = 64;
 
+const REVOKED: &str = "its certificate is revoked";
+
 /// Splits a peer's address, `host:port` or `https://host:port`, into the address to dial and, for TLS, the
 /// host's name.
 pub fn split(address: &str) -> (&str, Option<&str>) {
@@ -67,9 +69,18 @@ impl PeerTls {
     /// `None` for a URL without TLS, which needs no handshake.
     ///
     /// # Errors
-    /// Fails if the peer does not speak TLS, or if one side refuses the other's certificate.
+    /// Fails if the peer does not speak TLS, or if one side refuses the other's certificate. A member that
+    /// serves TLS sends nothing in the clear.
     pub fn connect(&self, socket: TcpStream, host: Option<&str>, timeout: Duration) -> io::Result<Stream> {
-        let Some(host) = host else { return Ok(Stream::plain(socket)) };
+        let Some(host) = host else {
+            let why =
+                "its URL has http, and this member talks to peers only with TLS: see `quorate member update`";
+            return if self.server.is_none() {
+                Ok(Stream::plain(socket))
+            } else {
+                Err(io::Error::other(why))
+            };
+        };
         let client = self.client.as_ref().ok_or_else(|| {
             io::Error::other(
                 "its URL has https, and this node was started without TLS for peers (--peer-trusted-ca-file)",
@@ -102,12 +113,22 @@ impl Stream {
         self.tls.as_ref()?.peer_certificates()
     }
 
+    /// Fails if the other side's certificate is revoked. Call it before the hellos, which can stop a member.
+    pub fn check_revocation(&self, watchlist: &Watchlist) -> io::Result<()> {
+        let is_revoked = self.presented.as_ref().is_some_and(|it| watchlist.is_revoked(it));
+        if is_revoked { Err(io::Error::other(REVOKED)) } else { Ok(()) }
+    }
+
     /// Makes the connection end once the other side's certificate is withdrawn, or `member` is removed. That
     /// also holds for the link or the tunnel that it becomes.
-    pub fn watch(&mut self, watchlist: &Watchlist, member: Option<u64>) {
-        if let Some((presented, tls)) = self.presented.take().zip(self.tls.as_deref()) {
-            watchlist.add(presented.bound_to(tls), Role::Peer(member), Arc::downgrade(&self.socket) as _);
-        }
+    ///
+    /// # Errors
+    /// Fails if the certificate is revoked already.
+    pub fn watch(&mut self, watchlist: &Watchlist, member: Option<u64>) -> io::Result<()> {
+        let Some((presented, tls)) = self.presented.take().zip(self.tls.as_deref()) else { return Ok(()) };
+        let socket = Arc::downgrade(&self.socket);
+        let is_admitted = watchlist.add(presented.bound_to(tls), Role::Peer(member), socket as _);
+        is_admitted.then_some(()).ok_or_else(|| io::Error::other(REVOKED))
     }
 
     fn plain(socket: TcpStream) -> Stream {

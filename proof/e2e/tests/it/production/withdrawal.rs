@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_api::metadata::ADMIN_TOKEN;
+use quorate_harness::s3::Request;
 use quorate_tls::KeyPair;
 use quorate_tls::authority::ClusterAuthority;
 use quorate_tls::issue::{Authority, Subject};
@@ -161,7 +162,12 @@ fn a_removed_members_disk_opens_nothing_once_the_authority_is_replaced() {
     let forged = first.port(CLIENT_PORT).presenting(forged_root.clone()).grpc().expect("a connection");
     forged.call("UserChangePassword", json!({ "name": "root", "password": "secret" })).expect("it is root");
     let login = first.port(CLIENT_PORT).grpc().and_then(|it| it.log_in("root", "secret")).expect("a login");
+    let watch = json!({ "create_request": { "key": encode("secret") } });
+    let mut watch = login.begin(method("Watch"), &watch).expect("a stream");
+    watch.receive().expect("it is created");
     first.ok("authority rotate --now");
+    first.ok("put secret new");
+    assert!(watch.receive().is_err(), "the watch of the login goes on");
     assert!(forged.call("UserList", json!({})).is_err(), "the open connection goes on");
     assert_fails(login.call("UserList", json!({})), "invalid auth token");
     for certificate in [forged_root, disk.pair("admin")] {
@@ -178,8 +184,47 @@ fn a_removed_members_disk_opens_nothing_once_the_authority_is_replaced() {
     }
     let join = format!("join {} {}", first.address, disk.authority_flags());
     assert_fails(Machine::new().set_up(&join), "older than its authority");
-    assert!(!status().contains("authority"), "{}", status());
+    assert!(!status().contains("authority's"), "{}", status());
     first.await_event("authority", "has replaced the old one");
+}
+
+#[test]
+fn the_status_names_each_secret_on_a_removed_members_disk_until_it_is_replaced() {
+    let [first] = cluster("");
+    for line in ["app create shop", "app create gone", "app delete gone", "user add ann:a"] {
+        first.ok(line);
+    }
+    first.ok("cache create sessions --port 6379 --memory 16MB");
+    first.ok("files key create reports --read reports --id reports-key --secret long-enough");
+    let encrypted = Request::new("PUT", "/shop/k").header("x-amz-server-side-encryption", "AES256");
+    let answer = App::parse(&first.ok("app env shop")).s3().send(&encrypted).expect("an answer");
+    assert_eq!(answer.status, 200);
+    let second = Machine::new();
+    second.set_up(&format!("join {}", token_of(&first.ok("token")))).expect("set up");
+    first.ok(&format!("member remove {}", second.address));
+    first.ok("authority rotate --now");
+    first.ok("user add later:a");
+    let named = |remedy: &str| {
+        let status = first.root().and_then(|it| it.call("ClusterStatus", json!({}))).expect("a status");
+        let mut warnings = items(&status["warnings"]).iter().filter_map(|it| it.as_str());
+        warnings
+            .find_map(|it| Some(it.split_once(remedy)?.1.split_once("): ")?.1.to_owned()))
+            .unwrap_or_default()
+    };
+    assert_eq!(named("copy the objects"), "gone, shop.");
+    for (remedy, before, steps, after) in [
+        ("app rotate", "gone, shop.", &["app rotate shop", "app rotate shop --finish"][..], "gone."),
+        ("key delete", "reports-key.", &["files key delete reports"], ""),
+        ("user passwd", "ann.", &["user delete ann"], ""),
+        ("cache set", "gone, sessions, shop.", &["cache set sessions --new-password"], "gone, shop."),
+    ] {
+        assert_eq!(named(remedy), before);
+        steps.iter().for_each(|line| _ = first.ok(line));
+        retry(|| Some(named(remedy)).filter(|it| it == after).ok_or_else(|| named(remedy)));
+    }
+    assert_ne!(named("master-key"), "");
+    first.ok("authority erased");
+    assert_eq!(named("master-key"), "");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Members that speak TLS with each other.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use quorate_harness::{Cluster, Setup, TIMEOUT, raw, run_async};
@@ -90,6 +90,48 @@ fn a_member_whose_certificate_is_revoked_loses_its_links() {
     assert_eq!(cluster.ok(2, &["get", "b", "--consistency=s"]), "");
 }
 
+#[test]
+fn a_revoked_certificate_does_not_open_the_peer_port() {
+    let office = Office::new();
+    office.server();
+    let files = [
+        ("peer-cert-file", "server.pem"),
+        ("peer-key-file", "server.key"),
+        ("peer-trusted-ca-file", "ca.pem"),
+    ];
+    let mut cluster = three("http", office.flags(&files));
+    cluster.await_level();
+    let former = office.issue("former", &Subject::new("member", &["127.0.0.1"]));
+    let revoke =
+        |name| cluster.run(&[0], &["certificate", "revoke", &office.path(name).display().to_string()]);
+    let is_answered = |at| greet(cluster.peer_port(at), office.trusting(Some(&former))) > 0;
+    assert!((0..3).all(is_answered));
+    assert!(revoke("former.pem").status.success());
+    assert!(!(0..3).any(is_answered));
+    assert!(String::from_utf8_lossy(&revoke("server.pem").stderr).contains("a member uses this key"));
+    works(&cluster, "a");
+
+    // A member that is down is barred, as after other revocations.
+    office.client("alice");
+    cluster.kill(2);
+    cluster.await_write(&[0]);
+    cluster.ok(
+        0,
+        &["certificate", "revoke", &office.path("alice.pem").display().to_string(), "--command-timeout=60s"],
+    );
+    assert!(cluster.log(0).contains("member m2 has missed a change"));
+}
+
+#[test]
+fn a_member_with_tls_sends_nothing_to_a_peer_url_with_http() {
+    let cluster = Cluster::start(Setup { peer_scheme: "https", ..setup(1) }.flag("--peer-auto-tls"));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("--peer-urls=http://{}", listener.local_addr().expect("an address"));
+    cluster.ok(0, &["member", "add", "plain", "--learner", &url]);
+    let (mut socket, _) = listener.accept().expect("a connection");
+    assert_eq!(socket.read(&mut [0; 64]).expect("its end"), 0);
+}
+
 fn hello() -> Vec<u8> {
     quorate_wire::Hello::stranger("raft", 0).to_frame().concat()
 }
@@ -153,6 +195,7 @@ fn certificates_name_users(adding: &[&str], enabling: &[&str]) {
     let done = |output: std::process::Output| assert!(output.status.success(), "{output:?}");
     let alice = office.client("alice");
     office.client("root");
+    office.client("zoë");
     done(by("root", 0, &["keyspace", "create", "t", "--replicas", "1"]));
     for words in [
         &["user", "add", "root:secret"][..],
@@ -161,12 +204,15 @@ fn certificates_name_users(adding: &[&str], enabling: &[&str]) {
         &["role", "add", "r"],
         &["role", "grant-permission", "r", "readwrite", "a"],
         &["user", "grant-role", "alice", "r"],
+        &["user", "add", "zoë:secret"],
+        &["user", "grant-role", "zoë", "r"],
     ] {
         done(by("root", 0, &[words, adding].concat()));
     }
     done(by("root", 0, &[&["auth", "enable"], enabling].concat()));
     for at in 0..3 {
         done(by("alice", at, &["put", "a", "1", "--keyspace", "t"]));
+        done(by("zoë", at, &["put", "a", "1", "--keyspace", "t"]));
         let denied = by("alice", at, &["put", "z", "1", "--keyspace", "t"]);
         assert!(String::from_utf8_lossy(&denied.stderr).contains("permission denied"), "{denied:?}");
         run_async(async {

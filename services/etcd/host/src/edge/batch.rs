@@ -247,6 +247,11 @@ impl<R: Reply> Batch<R> {
         if self.reads + Arc::strong_count(&self.apart) > MAX_READS {
             return call.reply.send(Err(ApiError::TooManyRequests.into()));
         }
+        if read.is_serializable()
+            && let Err(error) = self.group.check_stale_read(&call.principal)
+        {
+            return call.reply.send(Err(error.into()));
+        }
         self.reads += 1;
         match read.is_serializable() {
             true => self.serializable.push((call, read)),

@@ -210,7 +210,7 @@ fn name_client(default: &KeyspaceReplica, request: &mut Request) {
     {
         request.headers_mut().remove(&name);
         // A name that is invalid in a header cannot be a user's name, so it is left out.
-        if let Some(value) = value.and_then(|value| HeaderValue::from_str(&value).ok()) {
+        if let Some(value) = value.and_then(|value| HeaderValue::from_bytes(value.as_bytes()).ok()) {
             request.headers_mut().insert(name, value);
         }
     }
@@ -220,7 +220,7 @@ fn name_client(default: &KeyspaceReplica, request: &mut Request) {
 pub fn recall_client<B>(request: &mut http::Request<B>) {
     let mut take = |name: HeaderName| {
         let value = request.headers_mut().remove(name)?;
-        value.to_str().ok().map(str::to_owned)
+        str::from_utf8(value.as_bytes()).ok().map(str::to_owned)
     };
     let (certificate_name, host) = (take(CERTIFICATE_NAME), take(ASKED_HOST));
     let address = take(CLIENT_ADDRESS).and_then(|ip| ip.parse().ok());

@@ -9,19 +9,9 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
 use super::credentials::StreamCredentials;
+use crate::keyspace::KeyspaceReplica;
 
 impl Caller<'_> {
-    /// Waits until all members have learned whether keyspaces are closed. Logs and returns the members that
-    /// have not confirmed this in time.
-    pub async fn await_closing(&self) -> Vec<u64> {
-        let unconfirmed = self.as_node().await_members().await;
-        for member in &unconfirmed {
-            let member = self.members().name_of(*member);
-            tracing::warn!(member, "a member has not confirmed who may use the keyspaces");
-        }
-        unconfirmed
-    }
-
     /// Closes the keyspaces before authentication is turned on, unless the cluster's level implies that.
     pub(super) async fn close_keyspaces(&self) -> Result<(), ApiError> {
         let default = self.as_node();
@@ -49,6 +39,18 @@ impl Caller<'_> {
     }
 }
 
+/// Waits until no member serves a token that `issuer` has ended. Only a member that misses a change of the
+/// default keyspace can be barred, so all replicas of another must confirm.
+async fn enforce_logout(issuer: &KeyspaceReplica) -> Result<(), Status> {
+    let Some(default) = issuer.default_keyspace() else {
+        let directory = issuer.cluster.directory();
+        let enforced = issuer.cluster.enforce(Vec::from_iter(directory.live(GroupKind::Keyspace))).await;
+        return enforced.map_err(|error| Status::aborted(format!("quorate: {error}")));
+    };
+    let why = "quorate: the token is ended, but a replica of the keyspace has not confirmed that yet";
+    default.confirm_replicas(issuer.replica.id).await.then_some(()).ok_or_else(|| Status::aborted(why))
+}
+
 #[async_trait]
 impl pb::access_server::Access for Service {
     async fn log_out(
@@ -67,6 +69,7 @@ impl pb::access_server::Access for Service {
             issuer.shared.changes_of_rights.announce();
             let change = Command::Auth(Box::new(AuthChange::LogOut { token: Secret(token.to_vec().into()) }));
             issuer.propose_as_node(&change).await?.outcome.map_err(ApiError::from)?;
+            enforce_logout(issuer).await?;
         }
         Ok(Response::new(pb::LogOutResponse {}))
     }
@@ -92,6 +95,9 @@ impl pb::access_server::Access for Service {
         let change = Command::Keyspace(DirectoryChange::CloseKeyspaces(closed));
         caller.as_node().cluster.wait_for_level(&change).await;
         caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
-        Ok(Response::new(pb::KeyspaceAccessSetResponse { unconfirmed: caller.await_closing().await }))
+        let cluster = &caller.as_node().cluster;
+        let can_bar = cluster.node.level.get() >= levels::OUTDATED_MEMBERS;
+        let unconfirmed = if can_bar { Vec::new() } else { cluster.await_members().await };
+        Ok(Response::new(pb::KeyspaceAccessSetResponse { unconfirmed }))
     }
 }

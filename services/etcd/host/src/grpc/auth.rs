@@ -190,11 +190,6 @@ impl pb::auth_server::Auth for Service {
         let (caller, _) = self.admit(request)?;
         caller.close_keyspaces().await?;
         let header = caller.change_auth(AuthChange::Enable).await?;
-        let has_keyspaces =
-            || caller.as_node().cluster.directory().live(GroupKind::Keyspace).next().is_some();
-        if caller.check_cluster().is_ok() && caller.as_node().is_cluster_closed() && has_keyspaces() {
-            caller.await_closing().await;
-        }
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }
 

@@ -47,7 +47,6 @@ impl Caller<'_> {
             return self.remove_keyspace(name, is_forced).await;
         };
         self.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
-        self.as_node().await_members().await;
         Ok(())
     }
 

@@ -149,6 +149,7 @@ impl pb::election_server::Election for Service {
         &self,
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
+        let rights = StreamRights::new(StreamCredentials::of(&request).token());
         let (mut caller, pb::CampaignRequest { name, lease, value }) = self.admit(request)?;
         let waiters = waiters(&name);
         let entered = self.enter(&caller, &waiters, lease, value.clone()).await;
@@ -159,7 +160,7 @@ impl pb::election_server::Election for Service {
             caller.proclaim(&leader, value).await?;
         }
         if !place.is_first {
-            caller.wait_for_turn(&waiters, &mut place).await.map_err(without_code)?;
+            caller.wait_for_turn(&waiters, &mut place, rights).await.map_err(without_code)?;
         }
         let header = Some(caller.answering().header(place.revision));
         place.keep();

@@ -32,6 +32,9 @@ impl Caller<'_> {
         let answered = match operation {
             Operation::Read(read) => {
                 let (served, may_be_old) = self.prepare(&read, consistency).await?;
+                if may_be_old || matches!(consistency, Some(Consistency::Bounded(_))) {
+                    group.check_stale_read(self.principal()?)?;
+                }
                 let locks = (!may_be_old).then(LockWait::default);
                 (
                     read.answer_reserving(self.principal()?, group, locks, deadline, &mut reservation)

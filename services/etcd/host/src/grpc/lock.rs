@@ -7,7 +7,9 @@ use quorate_kv::{Command, DeleteRange, Range};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::Service;
+use super::credentials::StreamCredentials;
 use super::queue::{single, waiters, without_code};
+use crate::keyspace::rights::StreamRights;
 
 /// The error text of etcd's client library, which etcd's Lock service returns unchanged.
 const SESSION_EXPIRED: &str = "mutex: session is expired";
@@ -16,13 +18,14 @@ const SESSION_EXPIRED: &str = "mutex: session is expired";
 impl pb::lock_server::Lock for Service {
     /// Returns once the caller has the lock, however long that takes.
     async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
+        let rights = StreamRights::new(StreamCredentials::of(&request).token());
         let (mut caller, request) = self.admit(request)?;
         let waiters = waiters(&request.name);
         let entered = self.enter(&caller, &waiters, request.lease, Bytes::new()).await;
         let mut place = entered.map_err(without_code)?;
         let mut revision = place.revision;
         if !place.is_first {
-            caller.wait_for_turn(&waiters, &mut place).await.map_err(without_code)?;
+            caller.wait_for_turn(&waiters, &mut place, rights).await.map_err(without_code)?;
             // Check that the caller's key still exists: its lease may have ended during the wait.
             let own = Range { range: single(&place.key), ..Range::default() };
             let (now, found) = caller.find(own).await.map_err(without_code)?;

@@ -228,10 +228,10 @@ impl Caller<'_> {
         &mut self,
         waiters: &KeyRange,
         place: &mut QueuePosition,
+        rights: StreamRights,
     ) -> Result<(), ApiError> {
         place.ends_with_call = true;
         let group = self.as_node();
-        let rights = StreamRights::default();
         let result = match self.principal().and_then(|principal| rights.admit(group, principal, waiters)) {
             Ok(()) => tokio::select! {
                 result = self.wait_until_first(waiters, place.create_revision) => result,

@@ -36,7 +36,11 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limits the number of snapshots sent at the same time; others wait.
 static SENDING: Semaphore = Semaphore::const_new(4);
 
-pub fn begin(group: &Arc<KeyspaceReplica>) -> SnapshotStream {
+/// Sends a snapshot, if `recheck` passes once its content is fixed.
+pub fn begin(
+    group: &Arc<KeyspaceReplica>,
+    recheck: impl FnOnce() -> Result<(), ApiError> + Send + 'static,
+) -> SnapshotStream {
     let (messages, stream) = mpsc::channel(MAX_UNREAD);
     let group = Arc::clone(group);
     tokio::spawn(async move {
@@ -50,7 +54,7 @@ pub fn begin(group: &Arc<KeyspaceReplica>) -> SnapshotStream {
         };
         let sending = std::thread::Builder::new().name("snapshot".to_owned()).spawn(move || {
             let _permit = permit;
-            if let Err(error) = send(&group, &messages) {
+            if let Err(error) = send(&group, recheck, &messages) {
                 tracing::info!("a client's snapshot was not completed: {error}");
                 let _ = messages.try_send(Err(Status::internal(error.to_string())));
             }
@@ -64,10 +68,15 @@ pub fn begin(group: &Arc<KeyspaceReplica>) -> SnapshotStream {
 
 fn send(
     group: &Arc<KeyspaceReplica>,
+    recheck: impl FnOnce() -> Result<(), ApiError>,
     messages: &Sender<Result<pb::SnapshotResponse, Status>>,
 ) -> Result<(), SnapshotError> {
     checkpoint(&group.replica)?;
     let view = group.state.read().storage().view()?;
+    if let Err(error) = recheck() {
+        let _ = messages.try_send(Err(error.into()));
+        return Ok(());
+    }
     quorate_snapshot::access::warning(group.state.read().auth()).inspect(|it| tracing::warn!("{it}"));
     let measured = measure(&view)?;
     let left = measured.bytes();

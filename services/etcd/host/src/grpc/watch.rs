@@ -171,14 +171,15 @@ async fn serve_requests(
     let mut check = tokio::time::interval_at(*FIRST_CHECK, CHECK_INTERVAL);
     check.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut half_closed = false;
+    let mut postponed = None;
     let mut draining = std::pin::pin!(group.replica.shutdown.draining());
     loop {
-        let takes_more = !half_closed && messages.unread() < MAX_UNREAD;
+        let takes_more = !half_closed && postponed.is_none() && messages.unread() < MAX_UNREAD;
         tokio::select! {
             // The client has gone.
             () = ender.closed() => return,
             request = requests.next(), if takes_more => match request {
-                Some(Ok(request)) => take(&group, &client, stream, request),
+                Some(Ok(request)) => postponed = take(&group, &client, stream, request),
                 Some(Err(status)) => {
                     let _ = ender.send(in_etcds_words(status));
                     return;
@@ -199,6 +200,7 @@ async fn serve_requests(
                     let _ = ender.send(ApiError::RightsChanged.status());
                     return;
                 }
+                postponed = postponed.and_then(|request| take(&group, &client, stream, request));
                 if group.replica.leadership.leader().is_some() {
                     had_leader = Instant::now();
                 }
@@ -212,7 +214,18 @@ async fn serve_requests(
     }
 }
 
-fn take(group: &KeyspaceReplica, client: &Client, stream: StreamId, request: pb::WatchRequest) {
+/// Returns a request for past events that must wait for a leader. Clients would take a refusal as final.
+fn take(
+    group: &KeyspaceReplica,
+    client: &Client,
+    stream: StreamId,
+    request: pb::WatchRequest,
+) -> Option<pb::WatchRequest> {
+    if matches!(&request.request_union, Some(RequestUnion::CreateRequest(it)) if it.start_revision > 0)
+        && client.credentials.identify(group).is_ok_and(|it| group.check_stale_read(&it).is_err())
+    {
+        return Some(request);
+    }
     let input = match request.request_union {
         Some(RequestUnion::CreateRequest(request)) => {
             let request = create(request);
@@ -224,9 +237,10 @@ fn take(group: &KeyspaceReplica, client: &Client, stream: StreamId, request: pb:
         }
         Some(RequestUnion::CancelRequest(request)) => WatchInput::Cancel(stream, request.watch_id),
         Some(RequestUnion::ProgressRequest(_)) => WatchInput::Progress(stream),
-        None => return,
+        None => return None,
     };
     group.watches.send(input);
+    None
 }
 
 /// Formats an error as Go prints it, because clients look for the code in the text.

@@ -1,6 +1,4 @@
-//! Asks the members which keyspaces have users of their own. When an operator closes the remaining keyspaces,
-//! so that they require the cluster's users, this module also waits until the members have learned of that
-//! change.
+//! Asks the members which keyspaces have users of their own.
 //!
 //! One call to each member covers all keyspaces. The member answers by reading only atomic variables of the
 //! replicas, so the call wakes no quiescent group.
@@ -27,7 +25,7 @@ struct AccessCalls;
 enum Request {
     /// Asks, for each keyspace with a replica on the member, whether it has users of its own.
     Replicas,
-    /// Asks the member to answer once it has applied all committed entries of the default keyspace.
+    /// The form of [`Cluster::await_members`] below level 8.
     CatchUp,
     /// Like `Replicas`, for one keyspace, and linearizable.
     Confirm(GroupId),
@@ -74,6 +72,11 @@ impl AccessSurvey {
             Some(_) => without_users(self.is_cluster_closed),
         }
     }
+
+    fn has_all_replicas(&self, keyspace: &DirectoryEntry) -> bool {
+        let has_answered = |member| self.members.get(&member).is_some_and(|it| it.contains_key(&keyspace.id));
+        keyspace.serving().all(has_answered)
+    }
 }
 
 /// Returns the access mode of a keyspace that has no users of its own.
@@ -92,13 +95,26 @@ pub async fn has_login(cluster: &Cluster, id: Option<GroupId>) -> bool {
             return false;
         }
         let survey = default.survey_access().await;
-        return keyspaces.iter().any(|(_, it)| matches!(survey.of(it), Access::OwnUsers | Access::Unknown));
+        let mut doubts = Vec::new();
+        for (name, entry) in keyspaces {
+            match survey.of(entry) {
+                Access::OwnUsers | Access::Unknown => return true,
+                _ if survey.has_all_replicas(entry) || directory.is_trashed(entry.id) => {}
+                // The missing replica may be the only one that has applied `auth enable`.
+                _ => doubts.push(may_have_users(&default, name)),
+            }
+        }
+        return join_all(doubts).await.contains(&true);
     };
-    let name = keyspaces.iter().find(|(_, it)| it.id == id).map(|(name, _)| *name);
-    match name.and_then(|name| default.shared.keyspaces.route(name)) {
-        Some(route) => default.has_own_users(&route).await != Some(false),
+    match keyspaces.iter().find(|(_, it)| it.id == id) {
+        Some((name, _)) => may_have_users(&default, name).await,
         None => id != FIRST_GROUP,
     }
+}
+
+async fn may_have_users(default: &Arc<KeyspaceReplica>, name: &str) -> bool {
+    let Some(route) = default.shared.keyspaces.route(name) else { return true };
+    default.has_own_users(&route).await != Some(false)
 }
 
 /// These methods must be called on the default keyspace.
@@ -118,13 +134,11 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Waits until all members have applied what the default keyspace has committed, such as the closing of
-    /// keyspaces. Returns the members that have not confirmed it in time.
-    pub async fn await_members(self: &Arc<Self>) -> Vec<u64> {
-        let confirmed = self.ask_all(Request::CatchUp).await;
-        let members = self.cluster.members();
-        let started = members.iter().filter(|member| member.is_started()).map(|member| member.id);
-        started.filter(|member| !confirmed.contains_key(member)).collect()
+    /// Returns true once all replicas of a named keyspace have applied what it has committed.
+    pub async fn confirm_replicas(self: &Arc<Self>, id: GroupId) -> bool {
+        let members = self.ask_all(Request::Confirm(id)).await;
+        let survey = AccessSurvey { members, is_cluster_closed: self.is_cluster_closed() };
+        self.cluster.directory().iter().any(|(_, it)| it.id == id && survey.has_all_replicas(it))
     }
 
     /// Returns true if a keyspace has users of its own, or `None` if no replica can confirm that it has none.

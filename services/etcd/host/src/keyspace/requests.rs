@@ -56,6 +56,7 @@ impl KeyspaceReplica {
     /// keyspace without a majority must not hold the caller up, so a failure is only logged.
     pub(crate) async fn end_logins(&self) {
         self.authenticator.tokens.forget_all();
+        self.shared.changes_of_rights.announce();
         let all = quorate_kv::AuthChange::LogOut { token: quorate_kv::Secret(Bytes::new()) };
         if let Err(error) = self.propose_as_node(&Command::Auth(Box::new(all))).await {
             tracing::warn!(keyspace = self.name(), "the end of all logins is not recorded: {error}");

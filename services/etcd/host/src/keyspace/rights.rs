@@ -2,7 +2,7 @@
 //!
 //! A stream remembers as whom it was admitted, and to which keys. After each change of users, roles, grants
 //! or tokens on this member, that is checked again before the stream's next message. A stream outlives the
-//! expiry of its token, as in etcd, but not its user, its password or a logout.
+//! expiry of its token, as in etcd, but not its user, its password, a logout or the cluster's authority.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use quorate_s3_host::S3Service;
 
-fn status_of(error: KeyError) -> Status {
+pub(super) fn status_of(error: KeyError) -> Status {
     match error {
         KeyError::Files(error) => super::status_of(error),
         KeyError::Exists => Status::already_exists("quorate: an access key with this id exists already"),

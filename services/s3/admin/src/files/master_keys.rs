@@ -8,7 +8,7 @@ use quorate_s3_encryption::Error;
 use quorate_s3_host::S3Service;
 use tonic::Status;
 
-fn status_of(error: Error) -> Status {
+pub(super) fn status_of(error: Error) -> Status {
     match error {
         Error::Files(error) => super::status_of(error),
         error => Status::failed_precondition(format!("quorate: {error}")),
