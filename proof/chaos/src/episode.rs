@@ -102,13 +102,16 @@ impl Runner<'_> {
 
     fn observe(&self, fault: &Fault, target: Target) -> Observation {
         let from = self.load.now();
-        // The faulty member is the first endpoint, since its view is the most likely to be wrong.
-        let statuses = vec![self.testbed.status(target.member)];
-        let mut observation =
-            Observation { window: self.load.since(from), members: fault.spares(target), statuses };
+        let mut observation = Observation {
+            window: self.load.since(from),
+            members: fault.spares(target),
+            statuses: Vec::new(),
+        };
         if fault.is_outage() {
             return observation;
         }
+        // The faulty member is the first endpoint, since its view is the most likely to be wrong.
+        observation.statuses.push(self.testbed.status(target.member));
         self.wait(from, WINDOW + 3 * self.testbed.timeout, |history, window| {
             observation.window = window;
             let is_late = window.to > from + WINDOW + self.testbed.timeout;

@@ -2,11 +2,13 @@
 //!
 //! Each episode has one [task](TASKS), with a keyspace of its own. The task is prepared while the cluster is
 //! healthy, gives its command once during the fault, and is completed after the recovery. The [`model`]
-//! judges what the commands and the writes between them have returned.
+//! judges what the commands, and the reads and writes between them, have returned.
 
 mod desk;
 mod model;
 mod tasks;
+
+use std::time::Duration;
 
 use quorate_checker::Violation;
 use quorate_protocol::Random;
@@ -15,7 +17,10 @@ use self::desk::Desk;
 use self::tasks::Job;
 pub use self::tasks::{TASKS, Task};
 use crate::faults::Target;
-use crate::testbed::Testbed;
+use crate::testbed::{RECOVERY_TIMEOUT, Testbed};
+
+/// A command that takes longer during a fault is killed, so that the fault ends before applications give up.
+const ACT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Operator {
     desk: Desk,
@@ -55,7 +60,9 @@ impl Operator {
     pub fn act(&mut self, testbed: &Testbed) {
         if let Some(job) = &mut self.job {
             self.desk.log += "  during the fault:\n";
+            self.desk.timeout = ACT_TIMEOUT;
             job.act(&mut self.desk, testbed);
+            self.desk.timeout = RECOVERY_TIMEOUT;
             self.desk.log += "  after it:\n";
         }
     }

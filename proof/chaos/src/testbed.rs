@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::Output;
+use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -225,9 +225,31 @@ impl Testbed {
     /// Drains and removes a member, and lets a new one join at its address.
     pub fn replace(&mut self, at: usize) -> Result<()> {
         self.drain(at)?;
-        let other = (at + 1) % self.cluster.len();
-        retry(TIMEOUT, || answer(&self.run(other, &format!("member remove m{at}"))))?;
+        self.remove(at)?;
         self.await_end(at)?;
+        self.add(at)
+    }
+
+    /// Kills a member, removes it with all its replicas, and lets a new one join at its address.
+    pub fn replace_dead(&mut self, at: usize) -> Result<()> {
+        self.cluster.bury(at);
+        self.remove(at)?;
+        self.add(at)
+    }
+
+    fn remove(&self, at: usize) -> Result<()> {
+        let other = (at + 1) % self.cluster.len();
+        retry(RECOVERY_TIMEOUT, || {
+            // An earlier attempt may have failed after it had taken effect.
+            let members = answer(&self.run(other, "member list"))?;
+            if list(&members["members"]).any(|row| row["ID"] == self.ids[at]) {
+                answer(&self.run(other, &format!("member remove m{at}")))?;
+            }
+            Ok(())
+        })
+    }
+
+    fn add(&mut self, at: usize) -> Result<()> {
         std::fs::remove_dir_all(self.data_dir(at))?;
         self.operate(&format!("member add m{at} --peer-urls {}", self.cluster.peer_url(at)))?;
         self.launch(at, &["--initial-cluster-state=existing"]);
@@ -249,6 +271,14 @@ impl Testbed {
             }
         }
         retry(TIMEOUT, || others.iter().try_for_each(|at| self.check_ready(*at)))?;
+        // A member that was replaced before has now taken its founder's id. It is refused for that id, and
+        // not for its disk, so its directory does not count as lost.
+        if self.check_ready(wiped).is_err()
+            && !self.cluster.member(wiped).said().contains("with another disk")
+        {
+            self.cluster.bury(wiped);
+            self.wipe(wiped);
+        }
         retry(RECOVERY_TIMEOUT, || {
             if !self.is_running(wiped) {
                 self.launch(wiped, &["--replace-lost-disk"]);
@@ -284,14 +314,35 @@ impl Testbed {
         })
     }
 
+    /// Waits until no blocks are left under an earlier erasure code, and no fragment is missing.
+    pub fn await_conversion(&self, timeout: Duration) -> Result<()> {
+        retry(timeout, || {
+            let status = self.ask("files erasure")?;
+            let is_done = list(&status["earlier_codes"]).next().is_none() && status["degraded_bytes"] == 0;
+            if is_done { Ok(()) } else { Err(format!("the conversion does not end: {status}").into()) }
+        })
+    }
+
     /// Runs `quorate` with these words and all endpoints, of which that of `first` is the first.
     pub fn run(&self, first: usize, line: &str) -> Output {
+        process::output(&mut self.command(first, line))
+    }
+
+    /// Like `ask`, but a command that takes longer than `timeout` is killed.
+    pub fn ask_within(&self, first: usize, line: &str, timeout: Duration) -> Result<Value> {
+        let output = process::output_within(&mut self.command(first, line), timeout);
+        answer(&output.ok_or_else(|| format!("killed after {timeout:?}"))?)
+    }
+
+    fn command(&self, first: usize, line: &str) -> Command {
         let root = self.key_pair("root");
         let files = [("cacert", self.authority()), ("cert", root.cert_file), ("key", root.key_file)];
-        let flags = files.map(|(flag, file)| format!("--{flag}={}", file.display()));
-        let mut words = Vec::from_iter(line.split(' ').chain(["-w", "json", "--command-timeout=20s"]));
-        words.extend(flags.iter().map(String::as_str));
-        self.cluster.run(&Vec::from_iter((first..self.cluster.len()).chain(0..first)), &words)
+        let members = Vec::from_iter((first..self.cluster.len()).chain(0..first));
+        let mut command = bare(&self.binary);
+        command.args(line.split(' ')).args(["-w", "json", "--command-timeout=20s"]);
+        command.args(files.map(|(flag, file)| format!("--{flag}={}", file.display())));
+        command.args(["--endpoints", &self.cluster.endpoints_of(&members)]).stdin(Stdio::null());
+        command
     }
 
     /// Runs a command once, and returns its output.

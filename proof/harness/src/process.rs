@@ -142,6 +142,11 @@ impl Process {
 /// Runs a command to its end, as [`Command::output`] does. A command that takes longer than [`TIMEOUT`] is
 /// killed, and the test fails.
 pub fn output(command: &mut Command) -> Output {
+    output_within(command, TIMEOUT).unwrap_or_else(|| panic!("it does not end: {command:?}"))
+}
+
+/// Like [`output`], but returns `None` if the command had to be killed.
+pub fn output_within(command: &mut Command, timeout: Duration) -> Option<Output> {
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
     let out = read_all(child.stdout.take().expect("a pipe"));
     let err = read_all(child.stderr.take().expect("a pipe"));
@@ -150,15 +155,15 @@ pub fn output(command: &mut Command) -> Output {
         if let Some(status) = child.try_wait().expect("a child") {
             break status;
         }
-        if begun.elapsed() > TIMEOUT {
+        if begun.elapsed() > timeout {
             let _ = child.kill();
             let _ = child.wait();
-            panic!("it does not end: {command:?}");
+            return None;
         }
         thread::sleep(Duration::from_millis(2));
     };
     let [stdout, stderr] = [out, err].map(|reader| reader.join().expect("it reads"));
-    Output { status, stdout, stderr }
+    Some(Output { status, stdout, stderr })
 }
 
 fn read_all(mut pipe: impl Read + Send + 'static) -> thread::JoinHandle<Vec<u8>> {

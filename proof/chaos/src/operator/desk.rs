@@ -13,12 +13,12 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use tonic::Status;
 
-use super::model::{Fact, Model};
+use super::model::{Fact, Model, STRANGER};
 use crate::services::keyspace::channel;
-use crate::testbed::{RECOVERY_TIMEOUT, Testbed, answer};
+use crate::testbed::{RECOVERY_TIMEOUT, Testbed};
 use crate::{Result, retry};
 
-/// How long a write waits for an answer. Many are expected to get none.
+/// How long a request waits for an answer. Many are expected to get none.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A login with a connection to each member. It logs in once, so that its tokens meet a later withdrawal.
@@ -31,6 +31,8 @@ pub struct Desk {
     pub random: Random,
     /// The member to which commands go first.
     pub first: usize,
+    /// A command that takes longer is killed.
+    pub timeout: Duration,
     model: Model,
     runtime: Runtime,
     writes: u64,
@@ -44,6 +46,7 @@ impl Desk {
         Desk {
             random,
             first: 0,
+            timeout: RECOVERY_TIMEOUT,
             model: Model::default(),
             runtime: runtime.expect("a runtime"),
             writes: 0,
@@ -62,7 +65,7 @@ impl Desk {
 
     /// Runs a command once.
     pub fn attempt(&mut self, testbed: &Testbed, line: &str) -> Result<Value> {
-        let result = answer(&testbed.run(self.first, line));
+        let result = testbed.ask_within(self.first, line, self.timeout);
         let failure =
             result.as_ref().err().map(|error| format!(": {}", error.to_string().replace('\n', " ")));
         let entry = format!("  quorate {line}{:.200}\n", failure.unwrap_or_default());
@@ -89,11 +92,28 @@ impl Desk {
         Session { login: "root".into(), members: self.connect(testbed, "root") }
     }
 
+    /// Connects with a certificate that names no user.
+    pub fn as_stranger(&self, testbed: &Testbed) -> Session {
+        Session { login: STRANGER.into(), members: self.connect(testbed, "client") }
+    }
+
     pub fn log_in(&self, testbed: &Testbed, login: &str, password: &str) -> Result<Session> {
+        let members = self.connect(testbed, "client").into_iter();
+        let members = members.map(|member| self.authenticate(&member, login, password));
+        Ok(Session { login: login.into(), members: members.collect::<Result<_>>()? })
+    }
+
+    /// Logs in anew wherever a member allows it, and probes. A token may have ended for other reasons than a
+    /// withdrawal, such as a restart.
+    pub fn probe_login(&mut self, testbed: &Testbed, login: &str, password: &str, keyspace: &str) {
+        let members = self.connect(testbed, "client").into_iter();
+        let members = members.map(|member| self.authenticate(&member, login, password).unwrap_or(member));
+        self.probe(&Session { login: login.into(), members: members.collect() }, keyspace);
+    }
+
+    fn authenticate(&self, member: &Raw, login: &str, password: &str) -> Result<Raw> {
         let request = pb::AuthenticateRequest { name: login.into(), password: password.into() };
-        let log_in = |member: &Raw| Ok(member.with_token(&self.wait(member.call(request.clone()))?.token));
-        let members = self.connect(testbed, "client");
-        Ok(Session { login: login.into(), members: members.iter().map(log_in).collect::<Result<_>>()? })
+        Ok(member.with_token(&self.wait(member.call(request))?.token))
     }
 
     fn connect(&self, testbed: &Testbed, certificate: &str) -> Vec<Raw> {
@@ -121,11 +141,20 @@ impl Desk {
         Ok(())
     }
 
-    /// Attempts one write through each member.
+    /// Attempts one read and one write through each member. The writes go one after the other, so that their
+    /// revisions must rise.
     pub fn probe(&mut self, session: &Session, keyspace: &str) {
-        for member in 0..session.members.len() {
-            _ = self.write_through(session, keyspace, member);
-        }
+        let members = 0..session.members.len();
+        let answers = std::thread::scope(|scope| {
+            let desk = &*self;
+            let read = |member| scope.spawn(move || desk.read_through(session, keyspace, member).ok());
+            let reads = Vec::from_iter(members.clone().map(read));
+            Vec::from_iter(reads.into_iter().filter_map(|read| read.join().expect("the read ends")))
+        });
+        let reads = answers.len();
+        answers.into_iter().for_each(|fact| self.record(fact));
+        let writes = members.filter(|member| self.write_through(session, keyspace, *member).is_ok()).count();
+        self.log += &format!("    {} gets {reads} reads and {writes} writes through\n", session.login);
     }
 
     /// Writes through each member, until it succeeds.
@@ -137,13 +166,19 @@ impl Desk {
         })
     }
 
-    /// Reads all keys through each member.
+    fn read_through(&self, session: &Session, keyspace: &str, member: usize) -> Result<Fact> {
+        let range = session.members[member].with_keyspace(keyspace);
+        let all = self.wait(range.call(raw::range("operator/", "operator0")))?;
+        let keys = all.kvs.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect();
+        Ok(Fact::Read { keyspace: keyspace.into(), login: session.login.clone(), keys, member })
+    }
+
+    /// Reads all keys through each member, until it succeeds.
     pub fn read(&mut self, session: &Session, keyspace: &str) -> Result<()> {
-        for member in &session.members {
-            let member = member.with_keyspace(keyspace);
-            let all = retry(TIMEOUT, || self.wait(member.call(raw::range("operator/", "operator0"))))?;
-            let keys = all.kvs.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect();
-            self.record(Fact::Read { keyspace: keyspace.into(), keys });
+        for member in 0..session.members.len() {
+            let read = retry(TIMEOUT, || self.read_through(session, keyspace, member));
+            let failed = |error| format!("{} cannot read {keyspace} at m{member}: {error}", session.login);
+            self.record(read.map_err(failed)?);
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::desk::{Desk, Session};
 use super::model::Fact;
 use crate::faults::Target;
-use crate::testbed::{Testbed, answer, list};
+use crate::testbed::{RECOVERY_TIMEOUT, Testbed, answer, list};
 use crate::{MEMBERS, Result, retry};
 
 type Prepare = fn(&mut Desk, &Testbed, String, Target) -> Result<Box<dyn Job>>;
@@ -23,7 +23,7 @@ pub struct Task {
 pub static TASKS: &[Task] = &[
     Task {
         name: "trash",
-        description: "deletes a keyspace, and takes it back or creates it anew",
+        description: "deletes a keyspace, and takes it back, creates it anew, or both",
         prepare: Trash::prepare,
     },
     Task {
@@ -37,10 +37,11 @@ pub static TASKS: &[Task] = &[
         description: "rotates an application's login, and restores an older backup",
         prepare: Rotate::prepare,
     },
+    Task { name: "move", description: "moves a keyspace", prepare: Move::prepare },
     Task {
-        name: "move",
-        description: "moves a keyspace, or changes the erasure code",
-        prepare: Move::prepare,
+        name: "erasure",
+        description: "converts all blocks to a code, and back",
+        prepare: Erasure::prepare,
     },
     Task {
         name: "rebuild",
@@ -94,6 +95,7 @@ impl Subject {
     /// Checks the keyspace a last time, and removes it, so that a long run does not grow.
     fn finish(self, desk: &mut Desk, testbed: &Testbed) -> Result<()> {
         self.check(desk)?;
+        desk.probe(&desk.as_stranger(testbed), &self.name);
         self.delete(desk, testbed)?;
         desk.probe(&self.root, &self.name);
         desk.insist(testbed, "trash empty --all", NEVER).map(drop)
@@ -121,12 +123,16 @@ impl Job for Trash {
     fn complete(self: Box<Self>, desk: &mut Desk, testbed: &Testbed) -> Result<()> {
         let keyspace = self.0.name.clone();
         self.0.delete(desk, testbed)?;
-        if desk.random.percent(60) {
-            desk.insist(testbed, &format!("trash restore keyspace/{keyspace}"), NEVER)?;
-            desk.record(Fact::Undeleted { keyspace });
-        } else {
+        let [is_recreated, is_restored] = desk.choose(&[[false, true], [true, false], [true, true]]);
+        if is_recreated {
             desk.insist(testbed, &format!("keyspace create {keyspace}"), EXISTS)?;
-            desk.record(Fact::Created { keyspace });
+            desk.record(Fact::Created { keyspace: keyspace.clone() });
+            self.0.check(desk)?;
+        }
+        if is_restored {
+            let flag = if is_recreated { " --replace" } else { "" };
+            desk.insist(testbed, &format!("trash restore keyspace/{keyspace}{flag}"), NEVER)?;
+            desk.record(Fact::Undeleted { keyspace });
         }
         self.0.finish(desk, testbed)
     }
@@ -181,6 +187,7 @@ impl Job for Backup {
     fn complete(mut self: Box<Self>, desk: &mut Desk, testbed: &Testbed) -> Result<()> {
         let run = self.run.take().map_or_else(|| retry(TIMEOUT, || self.save(desk, testbed)), Ok)?;
         prune(desk, testbed)?;
+        desk.insist(testbed, &format!("backup verify {} --run {run}", folder(testbed, "backups")), NEVER)?;
         self.subject.check(desk)?;
         self.subject.delete(desk, testbed)?;
         let mut line = format!(
@@ -202,6 +209,8 @@ struct Revoke {
     subject: Subject,
     user: Session,
     line: String,
+    /// The error of `line` if it has already taken effect.
+    done: &'static str,
 }
 
 impl Revoke {
@@ -219,13 +228,14 @@ impl Revoke {
         }
         let user = retry(TIMEOUT, || desk.log_in(testbed, &name, "secret"))?;
         desk.write(&user, &name)?;
-        let lines = [
-            "user delete @",
-            "user revoke-role @ @",
-            "role delete @",
-            "role revoke-permission @ operator/ --prefix",
-        ];
-        Ok(Box::new(Revoke { subject, user, line: desk.choose(&lines).replace('@', &name) }))
+        desk.read(&user, &name)?;
+        let (line, done) = desk.choose(&[
+            ("user delete @", ABSENT),
+            ("user revoke-role @ @", "not granted"),
+            ("role delete @", ABSENT),
+            ("role revoke-permission @ operator/ --prefix", "not granted"),
+        ]);
+        Ok(Box::new(Revoke { subject, user, line: line.replace('@', &name), done }))
     }
 }
 
@@ -240,9 +250,11 @@ impl Job for Revoke {
     fn complete(self: Box<Self>, desk: &mut Desk, testbed: &Testbed) -> Result<()> {
         let name = &self.subject.name;
         desk.probe(&self.user, name);
-        desk.insist(testbed, &format!("user delete {name}"), ABSENT)?;
+        desk.insist(testbed, &self.line, self.done)?;
         desk.record(Fact::Withdrawn { login: name.clone() });
         desk.probe(&self.user, name);
+        desk.probe_login(testbed, name, "secret", name);
+        desk.insist(testbed, &format!("user delete {name}"), ABSENT)?;
         self.subject.finish(desk, testbed)
     }
 }
@@ -259,8 +271,12 @@ fn login_of(variables: &Value) -> &str {
     variables["ETCDCTL_USER"].as_str().unwrap_or_default()
 }
 
+fn password_of(variables: &Value) -> &str {
+    variables["ETCDCTL_PASSWORD"].as_str().unwrap_or_default()
+}
+
 fn log_in(desk: &Desk, testbed: &Testbed, variables: &Value) -> Result<Session> {
-    desk.log_in(testbed, login_of(variables), variables["ETCDCTL_PASSWORD"].as_str().unwrap_or_default())
+    desk.log_in(testbed, login_of(variables), password_of(variables))
 }
 
 impl Rotate {
@@ -293,6 +309,8 @@ impl Job for Rotate {
         let Rotate { name, run, variables: [old, new], .. } = &*self;
         desk.insist(testbed, &format!("app rotate {name} --finish"), NEVER)?;
         self.withdraw(desk);
+        desk.probe(&self.old, name);
+        desk.probe_login(testbed, login_of(old), password_of(old), name);
         desk.insist(testbed, &format!("app delete {name}"), ABSENT)?;
         desk.record(Fact::Deleted { keyspace: name.clone() });
         desk.insist(
@@ -301,9 +319,8 @@ impl Job for Rotate {
             NEVER,
         )?;
         desk.record(Fact::Restored { run: run.clone(), keyspace: name.clone() });
-        if let Ok(revived) = log_in(desk, testbed, old) {
-            desk.probe(&revived, name);
-        }
+        desk.probe_login(testbed, login_of(old), password_of(old), name);
+        desk.probe(&desk.as_stranger(testbed), name);
         let present = retry(TIMEOUT, || log_in(desk, testbed, new))?;
         desk.read(&present, name)?;
         desk.write(&present, name)?;
@@ -324,16 +341,55 @@ impl Job for Move {
     fn act(&mut self, desk: &mut Desk, testbed: &Testbed) {
         let first = desk.random.below(MEMBERS as u64) as usize;
         let members = [0, 1, 2].map(|next| format!("m{}", (first + next) % MEMBERS)).join(" ");
-        let line = match testbed.has_erasure || desk.random.percent(70) {
-            true => format!("keyspace move {} {members}", self.0.name),
-            false => desk.choose(&["files erasure 2+2", "files erasure off"]).to_owned(),
-        };
-        _ = desk.attempt(testbed, &line);
+        _ = desk.attempt(testbed, &format!("keyspace move {} {members}", self.0.name));
         desk.probe(&self.0.root, &self.0.name);
     }
 
     fn complete(self: Box<Self>, desk: &mut Desk, testbed: &Testbed) -> Result<()> {
         self.0.finish(desk, testbed)
+    }
+}
+
+/// The clients of S3 and Kafka judge the blocks. With `--erasure` the code is not the operator's to change.
+struct Erasure {
+    is_coded: bool,
+}
+
+impl Erasure {
+    const ON: &str = "files erasure 2+2 --rate 100MB";
+
+    fn prepare(desk: &mut Desk, testbed: &Testbed, _: String, _: Target) -> Result<Box<dyn Job>> {
+        let is_coded = desk.random.percent(50);
+        if is_coded && !testbed.has_erasure {
+            Self::convert(desk, testbed)?;
+        }
+        Ok(Box::new(Erasure { is_coded }))
+    }
+
+    fn convert(desk: &mut Desk, testbed: &Testbed) -> Result<()> {
+        desk.insist(testbed, Self::ON, NEVER)?;
+        desk.insist(testbed, "files sweep --code", NEVER).map(drop)
+    }
+}
+
+impl Job for Erasure {
+    fn act(&mut self, desk: &mut Desk, testbed: &Testbed) {
+        let off = desk.choose(&["files erasure off --rate 100kB", "files erasure off --rate 100MB"]);
+        if !testbed.has_erasure {
+            _ = desk.attempt(testbed, if self.is_coded { off } else { Self::ON });
+        }
+    }
+
+    fn complete(self: Box<Self>, desk: &mut Desk, testbed: &Testbed) -> Result<()> {
+        if testbed.has_erasure {
+            return Ok(());
+        }
+        if !self.is_coded {
+            Self::convert(desk, testbed)?;
+        }
+        desk.insist(testbed, "files erasure off --rate 100MB", NEVER)?;
+        // Late in a run, there are many more blocks than a recovery has to copy.
+        testbed.await_conversion(3 * RECOVERY_TIMEOUT)
     }
 }
 

@@ -15,7 +15,7 @@ use quorate_harness::{Cluster, TIMEOUT};
 use super::{Client, Position, Service, parse_entry};
 use crate::careless::Habit;
 use crate::history::{Description, Entry, Streaming, WriteId};
-use crate::testbed::{RECOVERY_TIMEOUT, Testbed, list};
+use crate::testbed::{RECOVERY_TIMEOUT, Testbed};
 use crate::{MEMBERS, Result, retry};
 
 const BUCKETS: [&str; 4] = ["chaos-0", "chaos-1", "chaos-2", "chaos-3"];
@@ -93,11 +93,7 @@ impl Service for Objects {
             return Ok(());
         }
         testbed.operate("files erasure --rate 100MB")?;
-        retry(RECOVERY_TIMEOUT, || {
-            let status = testbed.ask("files erasure")?;
-            let is_done = list(&status["earlier_codes"]).next().is_none() && status["degraded_bytes"] == 0;
-            if is_done { Ok(()) } else { Err(format!("the conversion does not end: {status}").into()) }
-        })
+        testbed.await_conversion(RECOVERY_TIMEOUT)
     }
 
     fn store_bulk(&self, testbed: &Testbed) -> Result<()> {
