@@ -20,7 +20,7 @@ use quorate_commands::{
     Answer, ClientId, LocalCall, Pops, Reason, Response, SessionUpdate, has_only_reads, is_repeatable,
     may_block, may_remove,
 };
-use quorate_resp::{Framer, Reply};
+use quorate_resp::{Framer, Reply, split_request};
 
 use crate::contract::{Call, LEADER_TIMEOUT_MS, Request};
 
@@ -69,6 +69,9 @@ pub struct Connection {
     pops: Pops,
     /// The client gets no further output.
     is_abandoned: bool,
+    /// The client's input is discarded, and the connection closes after the call in progress.
+    is_winding_down: bool,
+    is_congested: bool,
     /// An upper bound on how many of `output_bytes` are pushed messages, as opposed to replies.
     pushed_bytes: usize,
     session: Vec<u8>,
@@ -115,6 +118,8 @@ impl Connection {
     pub fn wants_input(&self) -> bool {
         let buffered = self.framer.buffered();
         match self.is_authenticated() {
+            // Many clients read no reply until they have written their whole pipeline.
+            _ if self.is_winding_down => true,
             _ if self.is_closed || self.is_abandoned => false,
             true if buffered < PAUSE_INPUT_BYTES || self.requests.is_empty() || self.is_paused() => true,
             // Keep reading, because only the end of its input shows that a blocked client has left.
@@ -222,7 +227,10 @@ impl Connection {
         };
         match response {
             Response::Answer(answer) => self.on_answer(answer),
-            Response::Push(_) if self.is_abandoned => {}
+            Response::Push(_) if self.is_abandoned || self.is_winding_down => {}
+            Response::Push(_) if self.pushed_bytes > MAX_PUSHED_BYTES && self.owes_reply() => {
+                self.wind_down()
+            }
             Response::Push(_) if self.pushed_bytes > MAX_PUSHED_BYTES => self.abandon(),
             Response::Push(bytes) => {
                 self.pushed_bytes += bytes.len();
@@ -256,7 +264,8 @@ impl Connection {
     pub fn local_call(&mut self, client: ClientId, has_leader: bool) -> Option<LocalCall<'_>> {
         // If there is a leader, attach to it before reading locally, so that `CLIENT KILL` finds the client.
         let is_wanted = self.last.as_ref().is_some_and(|last| last.reads_locally) && self.member.is_some();
-        if has_leader && !is_wanted || self.is_calling || self.is_cancelled || self.gets_pushes() {
+        let is_ending = self.is_cancelled || self.is_winding_down;
+        if has_leader && !is_wanted || self.is_calling || is_ending || self.gets_pushes() {
             return None;
         }
         self.take_requests();
@@ -284,13 +293,9 @@ impl Connection {
     /// Returns the next step. `leader` is the member that leads the cache, if it is known and can be reached.
     pub fn poll(&mut self, leader: Option<u64>, now_ms: u64) -> Step {
         self.quiet_since_ms.get_or_insert(now_ms);
-        if self.is_abandoned
-            && !self.is_closed
-            && let Some(step) = self.cancel_blocking()
-        {
+        if let Some(step) = self.continue_ending() {
             return step;
         }
-        self.is_closed |= self.is_cancelled && !self.is_calling;
         self.take_requests();
         let attachment = self.attachment;
         let detach = |member| Step::Send { member, attachment, request: Request::Detach };
@@ -361,7 +366,9 @@ impl Connection {
         self.attachment += u32::from(session.is_some());
         self.is_calling = true;
         self.called_ms = now_ms;
-        let requests = if self.is_paused() { Bytes::new() } else { self.requests.clone() };
+        let later = self.is_congested.then(|| split_request(&self.requests, &mut Vec::new())).flatten();
+        let len = if self.is_paused() { 0 } else { self.requests.len() - later.map_or(0, <[u8]>::len) };
+        let requests = self.requests.slice(..len);
         let waited_ms = self.due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms));
         let request = Request::Call(Call { session, requests, waited_ms });
         Step::Send { member, attachment: self.attachment, request }
@@ -392,6 +399,7 @@ impl Connection {
 
     fn is_paused(&self) -> bool {
         self.output_bytes >= if self.is_authenticated() { PAUSE_OUTPUT_BYTES } else { MAX_STRANGER_BYTES }
+            || self.is_congested && self.output_bytes > 0
     }
 
     pub fn gets_pushes(&self) -> bool {
@@ -404,7 +412,7 @@ impl Connection {
             self.note_removals(answer.consumed as usize, answer.replies.len());
         }
         let answered = self.requests.get(..answer.consumed as usize).unwrap_or(&self.requests);
-        self.pops.note_answer(&self.session, answered, &answer.replies, self.output_bytes);
+        self.pops.note_answer(&self.session, answered, &answer, self.output_bytes);
         match answer.consumed as usize {
             consumed if consumed < self.requests.len() => self.requests.advance(consumed),
             _ => self.requests = Bytes::new(),

@@ -1,8 +1,8 @@
 //! The cursor of a `SCAN` that visits several shards, one after the other.
 //!
 //! It has 53 bits, since JavaScript and Lua keep cursors in doubles: 8 for the shard's index, 13 for a stamp,
-//! and the 32 significant bits of the shard's own cursor. The stamp changes when slots move or the node's
-//! shards change. The scan then fails, because it could miss keys.
+//! and the 32 significant bits of the shard's own cursor. The stamp changes when slots move, or the map
+//! of a cluster client changes. The scan then fails, because it could miss keys.
 
 use quorate_table::KEY_CURSOR_STEP;
 

@@ -18,7 +18,7 @@
 //!    they move to another lane only together, while none of them is in a call.
 //! 3. A part that may write is sent again only if it has certainly had no effect.
 //! 4. The topology only routes. A shard declines what it does not serve, so an old topology costs only time.
-//! 5. A request about all keys of a node is refused if the client's map is known to be outdated.
+//! 5. A request about all keys of a node is refused if the client's map may be outdated.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -37,6 +37,6 @@ mod router;
 mod rules;
 mod topology;
 
-pub use readers::{MapId, Readers};
+pub use readers::{MapId, Readers, Reading};
 pub use router::{Host, Router, Status};
 pub use topology::{Layout, Node, Shard, ShardId, Topology};

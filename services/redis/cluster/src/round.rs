@@ -93,6 +93,10 @@ pub struct Round {
     pub is_declined: bool,
     /// The first job that will never be answered, because the connection closes.
     pub cut: Option<usize>,
+    /// A reply of this round is [owed](quorate_commands::Pops). So are all that are delivered from now on.
+    pub is_owed: bool,
+    /// A pop of this round must not be undone, because its key has a time of expiry.
+    pub has_expiring_pop: bool,
 }
 
 impl Round {
@@ -157,5 +161,7 @@ impl Round {
         self.head = 0;
         self.request_bytes = 0;
         self.can_block = false;
+        self.is_owed = false;
+        self.has_expiring_pop = false;
     }
 }

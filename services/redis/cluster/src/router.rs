@@ -23,7 +23,7 @@ use quorate_resp::Framer;
 use crate::frames::error;
 use crate::lane::Lane;
 use crate::output::Output;
-use crate::readers::MapId;
+use crate::readers::{MapId, Proof, Readers, Reading};
 use crate::round::{Finish, Round, Shape};
 use crate::topology::{ShardId, Topology};
 use maps::MapEvent;
@@ -36,7 +36,8 @@ const MAX_STRANGER_BYTES: usize = 16 << 10;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 const RESERVED: &str = "NOPERM only the proxy of a sharded cache may send this";
-const TRY_AGAIN: &str = "TRYAGAIN The slot is being moved to another shard";
+const TRY_AGAIN: &str =
+    "TRYAGAIN The slot is being moved to another shard, or its shard awaits the first shard's users";
 
 /// What a router asks of its member.
 pub trait Host {
@@ -55,13 +56,18 @@ pub trait Host {
     /// [`Router::on_shared`].
     fn share(&mut self);
 
-    /// Returns the map that a program has read last, at any member. See [`Readers`](crate::Readers).
-    fn map(&mut self, _program: u64) -> Option<MapId> {
-        None
+    /// Calls `visit` with the maps that programs have read at any member, if the host keeps them.
+    fn visit_readers(&mut self, _visit: &mut dyn FnMut(&mut Readers)) {}
+
+    /// Calls [`Readers::record`] at all members.
+    fn record_map(&mut self, program: u64, reading: Reading) {
+        self.visit_readers(&mut |readers| readers.record(program, reading));
     }
 
-    /// Records a program's map, and tells the other members.
-    fn set_map(&mut self, _program: u64, _map: MapId) {}
+    /// Calls [`Readers::forget`] at all members.
+    fn forget_maps(&mut self, program: u64, current: Reading) {
+        self.visit_readers(&mut |readers| readers.forget(program, current));
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,6 +152,7 @@ pub struct Router {
     scanned: Option<(ShardId, u64)>,
     /// The map that the client has read on this connection.
     read_map: Option<MapId>,
+    map_proof: Proof,
     map_event: Option<MapEvent>,
     pops: Pops,
     muting: Muting,
@@ -165,6 +172,9 @@ pub struct Router {
     is_closing: bool,
     /// The client gets no further output.
     is_abandoned: bool,
+    /// The router is closing, and discards the client's input.
+    is_winding_down: bool,
+    is_congested: bool,
 }
 
 impl Router {
@@ -191,6 +201,7 @@ impl Router {
             caching: None,
             scanned: None,
             read_map: None,
+            map_proof: Proof::None,
             map_event: None,
             pops: Pops::default(),
             muting: Muting::default(),
@@ -205,6 +216,8 @@ impl Router {
             has_input_ended: false,
             is_closing: false,
             is_abandoned: false,
+            is_winding_down: false,
+            is_congested: false,
         }
     }
 
@@ -216,7 +229,8 @@ impl Router {
     pub fn wants_input(&self) -> bool {
         let buffered = self.framer.buffered();
         match self.is_authenticated() {
-            _ if self.is_closing || self.has_input_ended => false,
+            _ if self.has_input_ended => false,
+            _ if self.is_closing => self.is_winding_down,
             // Many clients write a whole pipeline before they read. And only the end of its input shows that
             // a blocked client has left.
             true => buffered < PAUSE_BYTES || self.is_idle() || self.is_paused() || self.round.can_block,
@@ -306,6 +320,9 @@ impl Router {
             self.home = topology.home();
         }
         self.lanes.iter_mut().for_each(|lane| lane.is_retired = topology.owner(lane.shard).is_none());
+        if topology.reading != self.topology.reading {
+            self.map_proof = Proof::None;
+        }
         self.topology = topology;
         self.is_reconciled = false;
         self.on_leaders_changed();
@@ -324,6 +341,9 @@ impl Router {
 
     pub fn poll(&mut self, host: &mut dyn Host, now_ms: u64) -> Status {
         self.now_ms = now_ms;
+        if self.is_winding_down {
+            self.framer = Framer::default();
+        }
         if core::mem::take(&mut self.is_share_due) {
             host.share();
         }
@@ -366,6 +386,7 @@ impl Router {
 
     fn is_paused(&self) -> bool {
         self.output.bytes >= if self.is_authenticated() { PAUSE_BYTES } else { MAX_STRANGER_BYTES }
+            || self.is_congested && self.output.bytes > 0
     }
 
     fn find_lane(&self, shard: ShardId) -> Result<usize, usize> {

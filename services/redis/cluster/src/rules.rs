@@ -12,6 +12,8 @@ pub enum Scope {
     /// The node's shards, which are all shards for a proxy. The request fails unless it covers all their
     /// keys.
     Keys,
+    /// Like `Keys`, but all shards at any node, so that the request depends on no client's map.
+    AllKeys,
     /// Those of the node's shards that have a leader.
     Node,
     /// All shards that have a leader.
@@ -96,7 +98,7 @@ fn without_keys(name: &str, args: &[&[u8]]) -> Rule {
         "keys" => Rule::Several(Scope::Keys, Merge::Concatenation),
         "dbsize" => Rule::Several(Scope::Keys, Merge::Sum),
         "randomkey" => Rule::Several(Scope::Keys, Merge::Choice),
-        "flushall" | "flushdb" => Rule::Several(Scope::Keys, Merge::First),
+        "flushall" | "flushdb" => Rule::Several(Scope::AllKeys, Merge::First),
         "wait" | "waitaof" => Rule::Several(Scope::Unconfirmed, Merge::Minimum),
         "script|exists" => Rule::Several(Scope::Node, Merge::Minimum),
         "script|kill" | "function|kill" => Rule::Several(Scope::Node, Merge::Success),

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::RangeInclusive;
 
-use crate::readers::{MapId, PATCHED};
+use crate::readers::{MIXED, PATCHED, Reading};
 
 /// How long a request waits for a shard. Once a shard has had no leader for so long, requests fail at once.
 pub(crate) const TIMEOUT_MS: u64 = 7_000;
@@ -30,6 +30,21 @@ pub struct Node {
     pub host: String,
     pub port: u16,
     pub has_tls: bool,
+}
+
+impl Node {
+    /// Clients know a node by its address, which a new member may inherit.
+    fn address_hash(&self) -> u64 {
+        self.host.bytes().map(u64::from).chain([self.port.into()]).fold(u64::MAX, mix)
+    }
+
+    fn guard(&self) -> u64 {
+        1 << (self.address_hash() % u64::from(u64::BITS))
+    }
+}
+
+fn mix(hash: u64, word: u64) -> u64 {
+    (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +82,7 @@ pub struct Layout {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Topology {
     pub layout: Layout,
-    pub(crate) map: MapId,
+    pub(crate) reading: Reading,
     /// The node at which each shard is listed.
     owners: BTreeMap<ShardId, u64>,
     /// The master of each node that is listed as a replica.
@@ -107,13 +122,26 @@ impl Topology {
         }
         let redirects = layout.ranges.iter().map(|(_, shard)| leaders.get(shard).copied()).collect();
         let masters = choose_masters(&layout, &owners);
-        let mut topology =
-            Topology { layout, map: 0, owners, masters, redirects, leaderless_since_ms, led_until_ms };
-        let listed =
-            topology.listed_ranges().into_iter().flat_map(|(range, at)| [u64::from(*range.end()), at]);
-        let mix = |hash: u64, word: u64| (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
-        topology.map = listed.fold(u64::MAX, mix).max(PATCHED + 1);
-        topology
+        let reading = Reading::default();
+        let topology =
+            Topology { layout, reading, owners, masters, redirects, leaderless_since_ms, led_until_ms };
+        Topology { reading: topology.read(), ..topology }
+    }
+
+    /// Describes the map that clients are told.
+    fn read(&self) -> Reading {
+        let ranges = self.listed_ranges();
+        let map = ranges.iter().flat_map(|(range, at)| [u64::from(*range.end()), *at]).fold(u64::MAX, mix);
+        let masters = self.layout.nodes.iter().filter(|node| self.master_of(node.member) == node.member);
+        Reading {
+            map: map.max(PATCHED + 1),
+            masters: masters.clone().map(Node::address_hash).fold(u64::MAX, mix).max(MIXED + 1),
+            guards: masters.map(Node::guard).next().unwrap_or(u64::MAX),
+        }
+    }
+
+    pub(crate) fn own_guard(&self) -> u64 {
+        self.layout.nodes.iter().find(|node| node.member == self.layout.member).map_or(u64::MAX, Node::guard)
     }
 
     fn range_index(&self, slot: u16) -> usize {

@@ -56,11 +56,14 @@ pub struct Answer {
     pub reads_locally: bool,
     /// The replies are large, and their call has written nothing. Only level 7 has this flag.
     pub is_large_read: bool,
+    /// The call has popped from a key with a time of expiry. Only level 8 has this flag.
+    pub has_expiring_pop: bool,
 }
 
 layout!(struct Answer {
     consumed, replies, session;
-    flags is_authenticated, is_subscribed, is_tracking, closes, reads_locally, is_large_read
+    flags is_authenticated, is_subscribed, is_tracking, closes, reads_locally, is_large_read,
+        has_expiring_pop
 });
 
 /// A change of the encoded session, which a connection keeps in order to present it to the next leader.

@@ -444,6 +444,7 @@ impl Engine {
             closes: client.closes,
             reads_locally: self.reads_of(client) != Reads::Linearizable,
             is_large_read: false,
+            has_expiring_pop: self.db.has_expiring_pop,
         })
     }
 

@@ -1,7 +1,10 @@
-//! The pops whose replies a connection has not written yet, so that they can be undone if it never does.
+//! The replies that a connection has not written yet, and that hold the only copy of some data.
 //!
-//! A reply that has been written only in part counts as unwritten, since no client can parse it. A pop within
-//! a transaction or script is not undone, because that would leave the rest of it without the pop.
+//! Plain pops are undone if their replies are never written. Nothing else can be: a transaction or script
+//! would be left without a part, and a key that `GETDEL` has taken, or that expires, would return for good.
+//! Those replies are *owed*, and a member keeps them for as long as their client is connected.
+//!
+//! A reply that has been written only in part counts as unwritten, since no client can parse it.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -11,6 +14,7 @@ use quorate_resp::{Decimal, Frame, encode_request, parse_integer, split_request}
 use quorate_table::Db;
 
 use crate::args::{is, keyword};
+use crate::contract::Answer;
 use crate::session::Client;
 
 /// A request gives back no further pop once it has so many words or bytes.
@@ -61,6 +65,26 @@ pub fn has_pop(requests: &[u8]) -> bool {
     has_request(requests, |args| Inverse::of(args).is_some())
 }
 
+/// Returns true if one of these requests may return data that it removes, and is not a plain pop.
+pub fn is_irreversible(requests: &[u8]) -> bool {
+    has_request(requests, takes_for_good)
+}
+
+/// Returns true if one of these requests pops, or [is irreversible](is_irreversible).
+pub fn may_take(requests: &[u8]) -> bool {
+    has_request(requests, |args| Inverse::of(args).is_some() || takes_for_good(args))
+}
+
+fn takes_for_good(args: &[&[u8]]) -> bool {
+    let has_option = |name: &str| args.iter().skip(3).any(|word| is(word, name));
+    match &*keyword(args[0]) {
+        b"getdel" | b"getset" | b"hgetdel" | b"exec" | b"eval" | b"evalsha" | b"fcall" => true,
+        b"set" => has_option("get"),
+        b"xreadgroup" => has_option("noack"),
+        _ => false,
+    }
+}
+
 fn has_request(mut requests: &[u8], is_wanted: impl Fn(&[&[u8]]) -> bool) -> bool {
     let mut args = Vec::new();
     while let Some(rest) = split_request(requests, &mut args) {
@@ -107,6 +131,8 @@ pub struct Pops {
     unwritten: VecDeque<Pop>,
     key_bytes: usize,
     written: u64,
+    /// The position in the output at which the last reply that is owed ends.
+    owed_end: u64,
 }
 
 impl Pops {
@@ -122,30 +148,47 @@ impl Pops {
     }
 
     /// Like [`note`](Self::note), for the answer to a call. `session` is the encoded session before it.
-    pub fn note_answer(&mut self, session: &[u8], mut requests: &[u8], replies: &Bytes, ahead: usize) {
-        if replies.is_empty() || !has_pop(requests) {
+    pub fn note_answer(&mut self, session: &[u8], requests: &[u8], answer: &Answer, ahead: usize) {
+        let replies = &answer.replies;
+        if replies.is_empty() || answer.is_large_read || !may_take(requests) {
             return;
         }
-        let Ok(client) = Client::restore(0, Bytes::copy_from_slice(session), 0) else { return };
+        let has_noted_all = !answer.has_expiring_pop
+            && (!has_pop(requests) || self.note_each(session, requests, replies, ahead).is_some());
+        if !has_noted_all || is_irreversible(requests) {
+            self.owe(ahead + replies.len());
+        }
+    }
+
+    /// Returns `None` if the replies cannot be paired with their requests and databases.
+    fn note_each(
+        &mut self,
+        session: &[u8],
+        mut requests: &[u8],
+        replies: &Bytes,
+        ahead: usize,
+    ) -> Option<()> {
+        let client = Client::restore(0, Bytes::copy_from_slice(session), 0).ok()?;
         // An open transaction may change the database, or the pairing, at its `EXEC`.
-        if has_request(client.queued(), |args| is(args[0], "select") || breaks_pairing(args)) {
-            return;
+        if has_request(client.queued(), |args| is(args[0], "select") || breaks_pairing(args))
+            || client.profile.is_muted
+            || client.profile.skips_next_reply
+        {
+            return None;
         }
         let mut args = Vec::new();
         let mut db = client.profile.db;
         let mut start = 0;
-        let has_replies = !client.profile.is_muted && !client.profile.skips_next_reply;
-        while has_replies && let Some(rest) = split_request(requests, &mut args) {
+        while let Some(rest) = split_request(requests, &mut args) {
             let len = match rest {
-                [] => Some(replies.len() - start),
-                _ => Frame::parse(&replies[start..]).ok().flatten().map(|(_, len)| len),
+                _ if breaks_pairing(&args) => return None,
+                [] => replies.len() - start,
+                _ => Frame::parse(&replies[start..]).ok()??.1,
             };
-            let Some(len) = len.filter(|_| !breaks_pairing(&args)) else { return };
             let reply = replies.slice(start..start + len);
             if is(args[0], "select") && !reply.starts_with(b"-") {
-                let number = args.get(1).and_then(|word| Db::try_from(parse_integer(word)?).ok());
-                let Some(number) = number.filter(|_| reply.starts_with(b"+OK")) else { return };
-                db = number;
+                let number = Db::try_from(parse_integer(args.get(1)?)?).ok();
+                db = number.filter(|_| reply.starts_with(b"+OK"))?;
             } else if is(args[0], "reset") && reply.starts_with(b"+") {
                 db = 0;
             }
@@ -153,6 +196,16 @@ impl Pops {
             start += len;
             requests = rest;
         }
+        Some(())
+    }
+
+    /// Notes that the next `bytes` of the output end with a reply that is owed.
+    pub fn owe(&mut self, bytes: usize) {
+        self.owed_end = self.written + bytes as u64;
+    }
+
+    pub fn is_owed(&self) -> bool {
+        self.written < self.owed_end
     }
 
     pub fn on_written(&mut self, count: usize) {

@@ -240,10 +240,7 @@ async fn set(
     if settings.port.is_some() {
         list::await_port(&context.client, id, name).await;
     }
-    if groups.len() > 1 && sets_password {
-        shards::confirm_password(context, &groups).await?;
-    }
-    Ok(())
+    shards::confirm_change(context, &groups, &settings.command(), sets_password).await
 }
 
 /// The cluster refuses a Memcached port while the cache has a password. That is removed only if it is the

@@ -34,7 +34,8 @@ pub(super) struct Settings {
     #[arg(long, value_parser = ["sync", "async", "none"])]
     pub durability: Option<String>,
     /// How fresh a read must be: linearizable (the default), bounded=MS (at most MS milliseconds old), or any
-    /// (works even without a majority). With bounded or any, every replica answers reads
+    /// (works even without a majority, and then checks passwords that may be outdated). With bounded or any,
+    /// every replica answers reads
     #[arg(long, value_name = "LEVEL", value_parser = parse_reads)]
     pub reads: Option<String>,
     /// Which clients are told that a follower is a replica: those that have asked Sentinel for the replicas

@@ -25,7 +25,8 @@ pub(super) struct ShardFlags {
     /// database 0, and never becomes a plain one again
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     pub shards: Option<u32>,
-    /// Forward requests to their shards, for clients that do not support Redis Cluster
+    /// Forward requests to their shards, for clients that do not support Redis Cluster. MGET, MSET and DEL
+    /// may then span slots, but are atomic only within each
     #[arg(long, conflicts_with = "no_proxy")]
     proxy: bool,
     /// Redirect clients to their shards, which is the default
@@ -72,21 +73,40 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Fails unless all shards have the same user `default` as the first.
-pub(super) async fn confirm_password(
+/// Fails unless all shards have the new password, and the settings of this `CONFIG SET`.
+pub(super) async fn confirm_change(
     context: &Context,
     shards: &[pb::CacheShard],
+    command: &[&str],
+    sets_password: bool,
+) -> Result<(), ClientError> {
+    if sets_password {
+        confirm(context, shards, "password", &["ACL", "GETUSER", "default"]).await?;
+    }
+    // The shards' shares of the memory may differ.
+    for name in command.iter().skip(2).step_by(2).filter(|name| **name != "maxmemory") {
+        confirm(context, shards, "setting", &["CONFIG", "GET", name]).await?;
+    }
+    Ok(())
+}
+
+/// Fails unless all shards answer `query` like the first. `subject` names what it asks for.
+async fn confirm(
+    context: &Context,
+    shards: &[pb::CacheShard],
+    subject: &str,
+    query: &[&str],
 ) -> Result<(), ClientError> {
     let mut first = None;
-    for shard in shards {
-        let answer = context.client.read(&request(shard.id, &["ACL", "GETUSER", "default"])).await;
+    for shard in shards.iter().filter(|_| shards.len() > 1) {
+        let answer = context.client.read(&request(shard.id, query)).await;
         let cause = match answer.and_then(|answer| reply(&answer)) {
-            Ok(user) if *first.get_or_insert_with(|| user.clone()) == user => continue,
+            Ok(value) if *first.get_or_insert_with(|| value.clone()) == value => continue,
             Ok(_) => "it still has the old one".into(),
             Err(error) => error.to_string(),
         };
         return Err(ClientError::Input(format!(
-            "the new password is stored, but the shard {} has not confirmed it: {cause}; it gets it as \
+            "the new {subject} is stored, but the shard {} has not confirmed it: {cause}; it gets it as \
              soon as the first shard can reach it",
             shard.name
         )));

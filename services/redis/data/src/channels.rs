@@ -94,6 +94,15 @@ impl Message {
         Message { resp2: bytes.clone(), resp3: Some(bytes) }
     }
 
+    /// Stands for a message that its receivers may have missed. They are closed.
+    fn lost() -> Self {
+        Message::raw(Bytes::new())
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.resp2.is_empty()
+    }
+
     pub fn encoded(&mut self, is_resp3: bool) -> Bytes {
         match is_resp3 {
             true => self.resp3.get_or_insert_with(|| [b">", &self.resp2[1..]].concat().into()).clone(),
@@ -106,7 +115,7 @@ impl Database {
     /// Publishes a message, unless the command is rolled back later. Returns the number of its receivers.
     pub fn publish(&mut self, topic: Topic, channel: &[u8], payload: &[u8]) -> error::Result<usize> {
         let messages = self.messages(topic, channel, payload, false)?;
-        let count = messages.iter().map(|(_, receivers)| receivers.len()).sum();
+        let count = messages.iter().filter(|it| !it.0.is_lost()).map(|(_, receivers)| receivers.len()).sum();
         self.has_published = true;
         self.effects.extend(messages.into_iter().map(|(message, ids)| Effect::Published(message, ids)));
         Ok(count)
@@ -123,6 +132,7 @@ impl Database {
     ) -> error::Result<Vec<(Message, Vec<ClientId>)>> {
         let mut work = 0;
         let mut messages = Vec::new();
+        let mut undecided = BTreeSet::new();
         let mut published_bytes = self.published_bytes;
         let mut send = |words: &[&[u8]], receivers: &BTreeSet<ClientId>| -> error::Result {
             let bytes: usize = words.iter().map(|word| word.len()).sum();
@@ -148,10 +158,14 @@ impl Database {
             }
             match self.spend(1).and_then(|()| self.matches_counting(pattern, channel, &mut work)) {
                 Ok(true) => send(&[b"pmessage", pattern, channel, payload], receivers)?,
+                Ok(false) => {}
                 Err(Error::Slow) => return Err(Error::Slow),
                 // A subscriber whose pattern is too costly must not make the publishers fail.
-                _ => {}
+                Err(_) => undecided.extend(receivers.iter().copied()),
             }
+        }
+        if !undecided.is_empty() {
+            messages.push((Message::lost(), Vec::from_iter(undecided)));
         }
         if is_event {
             self.event_budget = self.event_budget.saturating_sub(work);

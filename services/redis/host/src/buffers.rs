@@ -25,6 +25,8 @@ pub struct Usage {
     pub progress_ms: Option<u64>,
     /// The buffers may hold the only copy of some data.
     pub has_removals: bool,
+    /// The client is closing already, and keeps only what it is owed.
+    pub is_pinned: bool,
     pub is_presumed_gone: bool,
 }
 
@@ -96,7 +98,8 @@ impl Buffers {
             [usage.bytes.saturating_sub(protected), usage.bytes]
                 .map(|bytes| bytes.saturating_mul(PROGRESS_MS.max(stalled_ms(usage))))
         };
-        let stalled = self.clients.iter().filter(|(_, usage)| stalled_ms(usage) >= grace_ms);
+        let stalled =
+            self.clients.iter().filter(|(_, usage)| !usage.is_pinned && stalled_ms(usage) >= grace_ms);
         stalled
             .max_by_key(|(client, usage)| (usage.is_presumed_gone, cost(*client, usage)))
             .map(|(client, _)| *client)

@@ -98,6 +98,7 @@ impl<E: Endpoint> Served<E> {
             let until_ms = match progress {
                 Progress::Aborted => return Poll::Ready(Err(ErrorKind::ConnectionAborted.into())),
                 Progress::Closed if !had_output && is_flushed => return Poll::Ready(Ok(())),
+                Progress::Closed if self.session.owes_reply() => None,
                 Progress::Closed => Some(self.write_deadline_ms()?),
                 Progress::Waiting(until_ms) if E::HAS_WRITE_TIMEOUT && had_output && !has_written => {
                     Some(self.write_deadline_ms()?.min(until_ms.unwrap_or(u64::MAX)))
@@ -172,9 +173,14 @@ impl<E: Endpoint> Served<E> {
     ///
     /// A client that has closed its socket looks like one that has half-closed it and waits for its answers.
     /// If clients time out and reconnect while the cache is overloaded, their old connections would pile up.
-    /// So one that waits only for reads is closed. One with writes stays, but a full port may evict it.
+    /// So one that waits only for reads is closed. One with writes stays, but a full port may evict it,
+    /// unless it is owed a reply.
     fn check_departure(&mut self, context: &mut Context<'_>) -> io::Result<Option<u64>> {
         if self.departure_ms.is_none_or(|at_ms| monotonic_ms() < at_ms) {
+            return Ok(self.departure_ms);
+        }
+        if self.session.has_input_ended() && self.session.owes_reply() {
+            self.postpone_departure();
             return Ok(self.departure_ms);
         }
         if self.session.has_input_ended() {

@@ -30,6 +30,10 @@ pub trait Endpoint {
     fn is_idle(&self) -> bool;
     /// Returns true if requests wait for their answers, and all of them, sent or buffered, only read.
     fn awaits_only_reads(&self) -> bool;
+    /// Returns true if the client must not be closed, because it is [owed](quorate_commands::Pops) a reply.
+    fn owes_reply(&self) -> bool {
+        false
+    }
     /// Ends the session of a client that gets no further output. Pops whose replies it has not got are
     /// undone.
     fn end(self)
@@ -86,6 +90,10 @@ impl Endpoint for Session {
 
     fn awaits_only_reads(&self) -> bool {
         self.connection.awaits_only_reads()
+    }
+
+    fn owes_reply(&self) -> bool {
+        self.connection.owes_reply()
     }
 
     fn end(self) {

@@ -43,6 +43,7 @@ mod memcached;
 mod meter;
 mod metrics;
 mod pushes;
+mod readers;
 mod reports;
 mod resharding;
 mod returns;

@@ -21,11 +21,12 @@ use quorate_commands::{Reason, Response};
 use quorate_node::peers::tunnel::{Purpose, Tunnel};
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Malformed;
+use quorate_redis_cluster::Readers;
 use tokio::sync::Notify;
 
 use crate::route::{Mail, Route, Target};
 use crate::shared::Shared;
-pub use message::Message;
+pub use message::{Message, ProgramMaps};
 use multiplex::Outbox;
 
 /// The value of `Address::link` for clients that are connected to this member itself.
@@ -143,9 +144,11 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future
             Message::MapsRead { group, maps, is_new } => {
                 let route = shared.route(group);
                 let mut readers = route.readers.lock();
-                for (program, map) in maps {
-                    if is_new { readers.set(program, map) } else { readers.merge(program, map) }
-                }
+                let apply = if is_new { Readers::record } else { Readers::merge };
+                maps.iter().for_each(|it| apply(&mut readers, it.program, it.reading()));
+            }
+            Message::MapsForgotten { group, current } => {
+                shared.route(group).readers.lock().forget(current.program, current.reading());
             }
             Message::Health(health) => {
                 shared.health.lock().insert(member, health);
@@ -204,7 +207,7 @@ fn register(shared: &Shared, number: u64) -> Arc<Link> {
     let link = links.entry(number).or_default();
     link.send(Message::Health(shared.own_health()));
     for route in shared.all_routes() {
-        let maps = route.readers.lock().all();
+        let maps = ProgramMaps::of(&route.readers.lock());
         if !maps.is_empty() && shared.can_share_maps() {
             link.send(Message::MapsRead { group: route.group, maps, is_new: false });
         }

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::route::Route;
 use crate::shared::Shared;
 
 /// How often a member looks at the maps, and at which first shards it leads.
@@ -106,6 +107,16 @@ async fn share_with(
 /// Returns once all shards have the users, settings, scripts and functions that the first has now.
 pub async fn share(shared: &Arc<Shared>, cache: GroupId) -> Result<(), String> {
     share_with_all(shared, cache, Sharing::begin).await
+}
+
+/// Brings a further shard up to date that this member has begun to lead. It declines clients until then, so
+/// it cannot wait for the next round of the first shard's leader.
+pub fn catch_up(shared: &Arc<Shared>, route: &Route) {
+    let cache = shared.cluster.directory().cache_of(route.group);
+    if cache != route.group {
+        let sharing = share_with(Arc::clone(shared), cache, route.group, Sharing::begin_comparing);
+        shared.threads().get(route.home).spawn(sharing);
+    }
 }
 
 async fn share_with_all(shared: &Arc<Shared>, cache: GroupId, begin: BeginSharing) -> Result<(), String> {

@@ -227,6 +227,11 @@ impl Route {
         state.sessions.remove(&client);
     }
 
+    /// Charges the buffers of an aborted session again, because it must keep them.
+    pub fn readmit(&self, client: ClientId) {
+        self.state.lock().aborted.remove(&client);
+    }
+
     pub fn post(&self, client: ClientId, mail: Mail) {
         if let Some(mailbox) = self.state.lock().sessions.get(&client) {
             mailbox.post(mail);
@@ -433,6 +438,7 @@ mod tests {
         assert_eq!(aborted(&[popped(900), output(70, 0), output(70, 100), output(70, 0)]), [2]);
         assert_eq!(aborted(&[popped(500), popped(59_000), popped(0)]), [0; 0]);
         assert_eq!(aborted(&[popped(500), popped(61_000), popped(0)]), [1]);
+        assert_eq!(aborted(&[popped(500), Usage { is_pinned: true, ..popped(61_000) }, popped(0)]), [0; 0]);
     }
 
     #[test]

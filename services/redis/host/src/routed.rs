@@ -11,11 +11,11 @@ use bytes::{Bytes, BytesMut};
 use quorate_cache::Request;
 use quorate_commands::{Answer, ClientId, LocalCall, Origin};
 use quorate_node::groups::GroupId;
-use quorate_redis_cluster::{Host, MapId, Router, Status};
+use quorate_redis_cluster::{Host, Readers, Reading, Router, Status};
 
 use crate::buffers::{CHARGE_UNIT_BYTES, Usage};
 use crate::endpoint::Endpoint;
-use crate::link::Message;
+use crate::link::{Message, ProgramMaps};
 use crate::mailbox::Mailbox;
 use crate::meter::{Meter, TOO_MANY_CONNECTIONS};
 use crate::route::{Claim, Mail, Route, Target};
@@ -82,15 +82,23 @@ impl Host for Paths {
         });
     }
 
-    fn map(&mut self, program: u64) -> Option<MapId> {
-        self.first.readers.lock().get(program)
+    fn visit_readers(&mut self, visit: &mut dyn FnMut(&mut Readers)) {
+        visit(&mut self.first.readers.lock());
     }
 
-    fn set_map(&mut self, program: u64, map: MapId) {
+    fn record_map(&mut self, program: u64, reading: Reading) {
         if self.shared.can_share_maps() {
-            self.first.readers.lock().set(program, map);
-            let maps = vec![(program, map)];
+            self.first.readers.lock().record(program, reading);
+            let maps = vec![ProgramMaps::new(program, reading)];
             self.shared.broadcast(&Message::MapsRead { group: self.first.group, maps, is_new: true });
+        }
+    }
+
+    fn forget_maps(&mut self, program: u64, current: Reading) {
+        if self.shared.can_share_maps() {
+            self.first.readers.lock().forget(program, current);
+            let current = ProgramMaps::new(program, current);
+            self.shared.broadcast(&Message::MapsForgotten { group: self.first.group, current });
         }
     }
 }
@@ -192,6 +200,11 @@ impl Routed {
                     router.on_deleted(group, now_ms);
                     has_new_leaders = true;
                 }
+                Mail::Abort if self.follows_mode && router.owes_reply() => {
+                    router.wind_down();
+                    paths.by_shard.values().for_each(|path| path.route.readmit(paths.id));
+                    self.charged = Usage::default();
+                }
                 Mail::Abort => self.is_aborted |= !self.is_abandoned,
                 Mail::Deleted(_) => {
                     self.is_aborted = true;
@@ -239,6 +252,7 @@ impl Endpoint for Routed {
             return Progress::Aborted;
         }
         self.count(now_ms);
+        self.router.set_congested(self.paths.by_shard.values().any(|path| path.route.is_congested()));
         let status = self.router.poll(&mut self.paths, now_ms);
         match status {
             Status::Busy => {
@@ -272,7 +286,9 @@ impl Endpoint for Routed {
         let source = router.removed_from().and_then(|shard| by_shard.get(&shard));
         let route = source.map_or(first, |path| &path.route);
         let usage = self.charged.next([bytes, router.output_memory()], router.is_idle(), has_written, now_ms);
-        let usage = Usage { has_removals: source.is_some(), is_presumed_gone, ..usage };
+        let is_pinned = router.is_pinned();
+        let usage =
+            Usage { has_removals: source.is_some() || is_pinned, is_pinned, is_presumed_gone, ..usage };
         let previous = std::mem::replace(&mut self.charged_shard, route.group);
         if let Some(path) = by_shard.get(&previous).filter(|_| previous != route.group) {
             path.route.charge(*id, Usage::default(), now_ms);
@@ -297,6 +313,10 @@ impl Endpoint for Routed {
 
     fn awaits_only_reads(&self) -> bool {
         self.router.awaits_only_reads()
+    }
+
+    fn owes_reply(&self) -> bool {
+        self.router.owes_reply()
     }
 
     fn end(mut self) {

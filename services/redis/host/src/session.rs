@@ -85,6 +85,7 @@ impl Session {
         if self.is_aborted {
             return Progress::Aborted;
         }
+        self.connection.set_congested(self.route.is_congested());
         let local = self.read_locally();
         if local == Poll::Ready(true) {
             return Progress::Sent;
@@ -164,7 +165,9 @@ impl Session {
         let now_ms = monotonic_ms();
         let sizes = [bytes, connection.output_memory()];
         let usage = self.charged.next(sizes, connection.is_idle(), has_written, now_ms);
-        let usage = Usage { has_removals: connection.has_removals(), is_presumed_gone, ..usage };
+        let is_pinned = connection.is_pinned();
+        let has_removals = connection.has_removals() || is_pinned;
+        let usage = Usage { has_removals, is_pinned, is_presumed_gone, ..usage };
         if std::mem::replace(&mut self.charged, usage) != usage {
             self.route.charge(self.id, usage, now_ms);
         }
@@ -199,6 +202,11 @@ impl Session {
                 Mail::LoginDue => {
                     self.is_aborted |=
                         self.has_called && connection.is_idle() && !connection.is_authenticated();
+                }
+                Mail::Abort if self.shared.is_some() && connection.owes_reply() => {
+                    connection.wind_down();
+                    self.route.readmit(self.id);
+                    self.charged = Usage::default();
                 }
                 Mail::Abort => self.is_aborted |= !self.is_abandoned,
                 Mail::Deleted(_) => {

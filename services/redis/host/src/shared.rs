@@ -39,6 +39,8 @@ pub struct Shared {
     /// The connection budget of all caches. It is created only with the first port, since it takes file
     /// descriptors from the other services.
     pub connections: OnceLock<Arc<Connections>>,
+    /// Locked while the maps that programs have read are saved.
+    pub has_unsaved_readers: Mutex<bool>,
     next_id: AtomicU64,
     threads: OnceLock<Threads>,
 }
@@ -50,7 +52,7 @@ pub fn secret_number() -> u64 {
 
 impl Shared {
     pub fn new(cluster: &Arc<Cluster>) -> Arc<Shared> {
-        Arc::new(Shared {
+        let shared = Arc::new(Shared {
             cluster: Arc::clone(cluster),
             time: Arc::default(),
             routes: RwLock::default(),
@@ -58,9 +60,12 @@ impl Shared {
             proposed_bytes: 0.into(),
             health: Mutex::default(),
             connections: OnceLock::new(),
+            has_unsaved_readers: Mutex::default(),
             next_id: (1 + (secret_number() >> 12)).into(),
             threads: OnceLock::new(),
-        })
+        });
+        shared.load_readers();
+        shared
     }
 
     /// Returns a new id for a client or a link. Each process counts from a random one of 2^52 numbers, so
@@ -105,11 +110,16 @@ impl Shared {
         self.routes.read().values().cloned().collect()
     }
 
-    pub fn respond(&self, route: &Route, address: Address, response: Response) {
+    pub fn respond(&self, route: &Route, address: Address, mut response: Response) {
         // A restored backup can bring the setting `timeout` into a cluster that has old members.
         if matches!(response, Response::Idle { .. }) && self.cluster.node.level.get() < levels::CACHE_SETTINGS
         {
             return;
+        }
+        if let Response::Answer(answer) = &mut response
+            && answer.has_expiring_pop
+        {
+            answer.has_expiring_pop = self.cluster.node.level.get() >= levels::CACHE_POP_RETURNS;
         }
         if address.link == link::LOCAL_LINK {
             route.deliver(address.client, address.attachment, response);
@@ -158,6 +168,7 @@ impl Shared {
                 }
                 shared.report(|health| health.is_disk_full = is_full);
                 shared.apply_disk_reports();
+                shared.save_readers();
             };
             _ = tokio::task::spawn_blocking(measure).await;
             next_period(DISK_INTERVAL).await;
@@ -166,6 +177,7 @@ impl Shared {
 
     pub fn stop(&self) {
         self.threads.get().inspect(|threads| threads.stop());
+        self.save_readers();
         let routes = std::mem::take(&mut *self.routes.write());
         routes.values().for_each(|route| route.close());
     }

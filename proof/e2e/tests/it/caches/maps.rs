@@ -58,9 +58,23 @@ mod long {
             let is_even = || (0..3).all(|at| masters(&cluster, at, "other").len() == 3);
             wait_until!(is_even(), TIMEOUT, "m{at} leads no shard again");
         }
-        let counted = count(&cluster, &outdated, "idle");
-        assert!(counted.as_ref().is_err_and(|why| why.starts_with("-CLUSTERDOWN")), "{counted:?}");
-        assert!(connect(&cluster, 1, "idle").call("FLUSHALL").starts_with("-CLUSTERDOWN"));
-        assert_eq!(count(&cluster, &masters(&cluster, 2, "idle"), "idle"), Ok(3));
+        let assert_refused = |cluster: &Cluster| {
+            let counted = count(cluster, &outdated, "idle");
+            assert!(counted.as_ref().is_err_and(|why| why.starts_with("-CLUSTERDOWN")), "{counted:?}");
+        };
+        // Another process of the same program reads the current map.
+        masters(&cluster, 2, "idle");
+        assert_refused(&cluster);
+
+        (0..3).for_each(|at| cluster.stop(at));
+        (0..3).for_each(|at| cluster.launch(at));
+        (0..3).for_each(|at| cluster.await_ready(at));
+        let is_even = || (0..3).all(|at| masters(&cluster, at, "other").len() == 3);
+        wait_until!(is_even(), TIMEOUT, "a member leads no shard");
+        assert_refused(&cluster);
+        let count_anew = || count(&cluster, &masters(&cluster, 2, "idle"), "idle");
+        wait_until!(count_anew() == Ok(3), TIMEOUT, "a client that reads the map again is refused");
+        assert_eq!(connect(&cluster, 1, "idle").call("FLUSHALL"), "OK");
+        wait_until!(count_anew() == Ok(0), TIMEOUT, "the flush has missed a shard");
     }
 }

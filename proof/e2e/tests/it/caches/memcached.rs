@@ -14,7 +14,7 @@ pub(super) fn connect(port: u16) -> TcpStream {
     socket
 }
 
-fn ask(port: u16, requests: &str) -> String {
+pub(super) fn ask(port: u16, requests: &str) -> String {
     let mut socket = connect(port);
     socket.write_all(requests.as_bytes()).expect("sent");
     socket.shutdown(Shutdown::Write).expect("half closed");

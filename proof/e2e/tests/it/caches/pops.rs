@@ -1,6 +1,6 @@
 //! Workers that are closed before they have got the jobs that they have popped.
 
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::net::Shutdown;
 
 use quorate_harness::{TIMEOUT, wait_until};
@@ -47,5 +47,23 @@ fn a_worker_that_is_closed_for_its_buffers_leaves_its_job() {
         assert!(is_closed || worker.receive().is_err(), "the worker stays ({flags})");
         wait_until!(retry(&cluster, 0, "LLEN jobs") == "2", TIMEOUT, "the job is lost ({flags})");
         assert_eq!(retry(&cluster, 0, "LPOP jobs").len(), LARGE_BYTES);
+    }
+}
+
+#[test]
+fn a_worker_that_is_closed_for_its_buffers_gets_what_cannot_be_put_back() {
+    let job = "j".repeat(LARGE_BYTES);
+    let takings = [("SET", "GETDEL job"), ("RPUSH", "EVAL return(redis.call('lpop',KEYS[1])) 1 job")];
+    for (flags, (store, take)) in MODES.into_iter().zip(takings) {
+        let cluster = start(setup(1).at_highest_level(), flags);
+        retry(&cluster, 0, &format!("{store} job {job}"));
+        let mut worker = Redis::at(&cluster, 0);
+        worker.send(take).expect("sent");
+        worker.socket.peek(&mut [0]).expect("the start of the reply");
+        let mebibyte = vec![b'x'; 1 << 20];
+        worker.socket.write_all(b"*2\r\n$4\r\nECHO\r\n$500000000\r\n").expect("sent");
+        _ = (0..450).try_for_each(|_| worker.socket.write_all(&mebibyte));
+        assert!(worker.receive().is_ok_and(|reply| reply == job), "the job is lost ({flags})");
+        assert_eq!(worker.receive().map_err(|error| error.kind()), Err(ErrorKind::UnexpectedEof));
     }
 }

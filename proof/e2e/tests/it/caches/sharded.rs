@@ -268,6 +268,39 @@ mod long {
     }
 
     #[test]
+    fn a_shard_that_has_missed_a_new_password_closes_the_memcached_port() {
+        let mut cluster = start(setup(3).at_highest_level(), "--shards 3 --replicas 1");
+        let port = cluster.cache_port(0) - 1;
+        json(&cluster, 0, &format!("cache set jobs --memcached-port {port}"));
+        let all = shards(&cluster);
+        let id = |at| u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id");
+        let [first, at] =
+            [0, 1].map(|shard| (0..3).find(|at| all[shard]["replicas"][0] == id(*at)).expect("a member"));
+        // The hash tag puts the item into the second shard.
+        let key = "{c}";
+        let port = cluster.cache_port(at) - 1;
+        let request = format!("ms {key} 1\r\nx\r\n");
+        wait_until!(
+            super::super::memcached::ask(port, &request) == "HD\r\n",
+            TIMEOUT,
+            "the item is not stored"
+        );
+        cluster.kill(at);
+        cluster.await_write(&[first]);
+        let set = |flag| cluster.run(&[first], &["cache", "set", "jobs", flag, "--command-timeout=30s"]);
+        let output = set("--eviction=allkeys-lru");
+        set("--new-password");
+        cluster.kill(first);
+        cluster.restart(at);
+        cluster.await_write(&[at]);
+        let leader = || json(&cluster, at, "cache shards jobs")["shards"][1]["leader"].clone();
+        wait_until!(leader() == all[1]["replicas"][0], TIMEOUT, "the shard has no leader");
+        let reply = super::super::memcached::ask(port, &format!("mg {key} v\r\n"));
+        assert!(reply.starts_with("SERVER_ERROR"), "{reply}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("jobs.2 has not confirmed"), "{output:?}");
+    }
+
+    #[test]
     fn a_cache_of_twice_a_members_memory_survives_the_loss_of_a_zone() {
         const BYTES: usize = 4000;
         const KEYS: usize = 2 * (32 << 20) / BYTES + 1;

@@ -1,13 +1,17 @@
-//! The end of a connection whose client gets no further replies. What it has popped must not be lost.
+//! The end of a connection that its member gives up. What it has taken from the cache must not be lost.
+//!
+//! If a reply is [owed](Pops), the connection *winds down*: it executes nothing more, but keeps its output.
+//! Otherwise, or if the client has gone, it is *abandoned*, and its pops are undone.
 
-use quorate_commands::{Pops, has_pop};
+use bytes::Bytes;
+use quorate_commands::{Pops, has_pop, may_take};
 use quorate_resp::Framer;
 
-use super::Connection;
+use super::{Connection, Step};
 
 impl Connection {
     /// Drops the input and the output, and begins to close. A call that pops is cancelled, and its outcome is
-    /// awaited. The host polls on until [`Step::Close`](super::Step::Close), and then takes the pops.
+    /// awaited. The host polls on until [`Step::Close`], and then takes the pops.
     pub fn abandon(&mut self) {
         self.is_closed = !self.awaits_pop();
         self.is_abandoned = true;
@@ -16,6 +20,45 @@ impl Connection {
         self.output_bytes = 0;
         self.written_bytes = 0;
         self.pushed_bytes = 0;
+    }
+
+    /// Returns true if the output has a reply that is owed, or the call in progress may bring one.
+    pub fn owes_reply(&self) -> bool {
+        !self.is_abandoned
+            && (self.pops.is_owed() || self.is_calling && !self.is_closed && may_take(&self.requests))
+    }
+
+    pub fn wind_down(&mut self) {
+        self.is_winding_down = true;
+    }
+
+    /// Returns true if the buffers have only what the connection must keep.
+    pub fn is_pinned(&self) -> bool {
+        self.is_winding_down && self.owes_reply()
+    }
+
+    /// In a congestion, a call has one request, and waits until all output is written. So no large read joins
+    /// a reply that is owed, and what connections must keep stays bounded.
+    pub fn set_congested(&mut self, is_congested: bool) {
+        self.is_congested = is_congested;
+    }
+
+    /// Returns the cancellation of the call in progress, if that is due. Closes once that call has ended.
+    pub(super) fn continue_ending(&mut self) -> Option<Step> {
+        if self.is_winding_down {
+            self.framer = Framer::default();
+            if !self.is_calling {
+                self.requests = Bytes::new();
+            }
+        }
+        if (self.is_abandoned || self.is_winding_down)
+            && !self.is_closed
+            && let Some(step) = self.cancel_blocking()
+        {
+            return Some(step);
+        }
+        self.is_closed |= (self.is_cancelled || self.is_winding_down) && !self.is_calling;
+        None
     }
 
     /// Returns true if the call in progress may pop.

@@ -227,3 +227,14 @@ fn an_evicted_client_gives_back_the_job_that_was_on_its_way() {
     let returns = connection.take_pops().into_returns();
     assert!(matches!(&returns[..], [request] if request.ends_with(b"LPUSH\r\n$4\r\njobs\r\n$3\r\njob\r\n")));
 }
+
+#[test]
+fn in_a_congestion_nothing_joins_an_unwritten_reply() {
+    let mut connection = with_input(b"GETDEL job\r\nGET page\r\n");
+    connection.set_congested(true);
+    answer_first_call(&mut connection, Answer { replies: "$1\r\nj\r\n".into(), ..Answer::default() });
+    assert!(connection.owes_reply());
+    assert_eq!(connection.poll(Some(1), 0), Step::Wait(None));
+    connection.on_written(7);
+    assert!(!connection.owes_reply() && call(&mut connection, 1, 0).requests.ends_with(b"page\r\n"));
+}

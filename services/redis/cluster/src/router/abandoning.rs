@@ -1,4 +1,5 @@
-//! The end of a router whose client gets no further replies. What it has popped must not be lost.
+//! The end of a router that its member gives up. Like a [`Connection`](quorate_cache::Connection), it winds
+//! down if a reply is [owed](Pops), and is abandoned otherwise.
 
 use alloc::vec::Vec;
 
@@ -24,6 +25,34 @@ impl Router {
         self.is_abandoned = true;
     }
 
+    /// Returns true if a reply that is owed has not been written, or a call in progress may bring one.
+    pub fn owes_reply(&self) -> bool {
+        !self.is_abandoned && self.pops.is_owed() || self.must_finish_round()
+    }
+
+    pub(super) fn must_finish_round(&self) -> bool {
+        !self.is_abandoned
+            && (self.round.is_owed || self.lanes.iter().any(|lane| lane.connection.owes_reply()))
+    }
+
+    /// Starts no further call, and closes after the replies of those in progress.
+    pub fn wind_down(&mut self) {
+        self.requests = Bytes::new();
+        self.transaction = None;
+        self.is_closing = true;
+        self.is_winding_down = true;
+    }
+
+    /// Returns true if the buffers have only what the router must keep.
+    pub fn is_pinned(&self) -> bool {
+        self.is_winding_down && self.owes_reply()
+    }
+
+    /// See [`Connection::set_congested`](quorate_cache::Connection::set_congested).
+    pub fn set_congested(&mut self, is_congested: bool) {
+        self.is_congested = is_congested;
+    }
+
     /// Returns true if a pop has been executed, or may be, whose reply has not been written.
     pub fn has_pops(&self) -> bool {
         !self.pops.is_empty() || self.round.parts.iter().any(|part| has_pop(&part.request))
@@ -41,7 +70,8 @@ impl Router {
     /// Notes a part whose reply is the next output.
     pub(super) fn note_pop(&mut self, part: usize) {
         let part = &self.round.parts[part];
-        if !matches!(part.shape, Shape::Single | Shape::Prefixed) || self.round.jobs[part.job].is_muted {
+        let is_plain = matches!(part.shape, Shape::Single | Shape::Prefixed) && !self.round.has_expiring_pop;
+        if !is_plain || self.round.jobs[part.job].is_muted {
             return;
         }
         let mut args = Vec::new();

@@ -13,7 +13,7 @@ use core::task::Poll;
 
 use bytes::Bytes;
 use quorate_cache::Step;
-use quorate_commands::{Answer, Response, may_remove};
+use quorate_commands::{Answer, Response, is_irreversible, may_remove};
 use quorate_resp::Reply;
 
 use super::{Host, PAUSE_BYTES, Router, Status, TRY_AGAIN, retry_ms};
@@ -40,6 +40,8 @@ const BUSY_RETRY_MS: u64 = 2;
 /// Clients repeat requests after `TRYAGAIN` and `CLUSTERDOWN`, so this error has a code of its own.
 const UNCERTAIN: &str =
     "UNCERTAIN The shard's leader was lost. The command may or may not have been executed";
+
+const CLOSING: &str = "UNCERTAIN The connection is closing. The command may or may not have been executed";
 
 const UNKNOWN_USERS: &str =
     "TRYAGAIN No shard that this member can reach is sure to have the newest passwords";
@@ -103,10 +105,14 @@ impl Router {
         let replies = take(&mut answer.replies);
         let consumed = answer.consumed as usize;
         let connection = &mut lane.connection;
+        let answered = connection.unanswered().get(..consumed).unwrap_or_default();
+        self.round.has_expiring_pop |= answer.has_expiring_pop && !self.round.jobs.is_empty();
+        self.round.is_owed |=
+            self.round.has_expiring_pop || !answer.is_large_read && is_irreversible(answered);
         if self.output.bytes + self.round.held_bytes + replies.len() >= LARGE_BYTES
             && self.removed_from.is_none()
             && !answer.is_large_read
-            && may_remove(connection.session(), connection.unanswered().get(..consumed).unwrap_or_default())
+            && may_remove(connection.session(), answered)
         {
             self.removed_from = Some(lane.shard);
         }
@@ -124,11 +130,11 @@ impl Router {
     fn on_push(&mut self, at: usize, message: Bytes) {
         // A new session is told to drop all cached keys, but the client has none of this shard yet.
         let is_new = !self.lanes[at].connection.is_authenticated();
-        if is_new || self.is_abandoned || self.is_foreign_event(at, &message) {
+        if is_new || self.is_abandoned || self.is_winding_down || self.is_foreign_event(at, &message) {
             return;
         }
         if self.pushed_bytes > MAX_PUSHED_BYTES {
-            return self.abandon();
+            return if self.owes_reply() { self.wind_down() } else { self.abandon() };
         }
         self.pushed_bytes += message.len();
         let round = &mut self.round;
@@ -326,12 +332,17 @@ impl Router {
         self.restart_lane(at);
     }
 
-    /// Gives up a lane's parts. The connection closes after the replies that precede them.
+    /// Gives up a lane's parts. The connection closes after the replies that precede them, unless a later
+    /// reply may be owed.
     fn cut_lane(&mut self, at: usize) {
+        self.lanes[at].connection.close();
+        let must_answer = !self.lanes[at].queue.is_empty() && self.must_finish_round();
         let lane = &mut self.lanes[at];
+        if must_answer {
+            lane.queue.drain(..).for_each(|part| self.round.answer(part, error(CLOSING)));
+        }
         let jobs = lane.queue.drain(..).map(|part| self.round.parts[part].job);
         self.round.cut = jobs.chain(self.round.cut).min();
         lane.retry_ms = None;
-        lane.connection.close();
     }
 }

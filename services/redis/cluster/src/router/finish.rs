@@ -43,6 +43,9 @@ impl Router {
             }
             if let Some(reply) = self.finish(finish, parts).filter(|_| !is_muted) {
                 self.output.write(reply);
+                if self.round.is_owed {
+                    self.pops.owe(self.output.bytes);
+                }
             }
             for message in pushes {
                 self.round.held_bytes -= message.len();

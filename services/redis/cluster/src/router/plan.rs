@@ -54,7 +54,7 @@ impl Router {
             let Some(ends_round) = self.admit(host, &args, batch.slice(start..end)) else { break };
             self.uncounted_requests = self.uncounted_requests.saturating_add(1);
             start = end;
-            if ends_round {
+            if ends_round || self.is_congested {
                 break;
             }
         }
@@ -226,7 +226,7 @@ impl Router {
                 self.reply(OK);
                 self.is_closing = true;
             }
-            Rule::Local => self.answer_locally(command.name, args, request),
+            Rule::Local => self.answer_locally(host, command.name, args, request),
         }
     }
 
@@ -237,7 +237,7 @@ impl Router {
         }
     }
 
-    fn answer_locally(&mut self, name: &str, args: &[&[u8]], request: Bytes) {
+    fn answer_locally(&mut self, host: &mut dyn Host, name: &str, args: &[&[u8]], request: Bytes) {
         let is = |at: usize, word: &str| args[at].eq_ignore_ascii_case(word.as_bytes());
         match name {
             "cluster" | "asking" if self.is_proxy => return self.reply(error(NO_CLUSTER)),
@@ -248,6 +248,9 @@ impl Router {
                 let Some(slot) = parse_slot(args[2]) else { return self.reply(error("ERR Invalid slot")) };
                 self.add_job(Finish::Forward);
                 return self.add_slot_part(slot, Shape::Single, request);
+            }
+            "cluster" if args.len() == 2 && is(1, "forget-maps") => {
+                host.forget_maps(self.identity.program(), self.topology.reading);
             }
             "cluster" => {
                 if args.len() == 2 && (is(1, "slots") || is(1, "shards") || is(1, "nodes")) {

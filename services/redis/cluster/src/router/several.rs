@@ -34,6 +34,7 @@ impl Router {
         let all = topology.layout.shards.iter().map(|shard| shard.id);
         let mut shards = Vec::from_iter(all.filter(|&shard| match scope {
             Scope::Keys => is_own(shard) && topology.slot_count(shard) > 0,
+            Scope::AllKeys => topology.slot_count(shard) > 0,
             Scope::Node => is_own(shard) && topology.has_leader(shard),
             Scope::Cache => topology.has_leader(shard),
             Scope::Unconfirmed => unconfirmed(shard) != Unconfirmed::None,
@@ -51,13 +52,13 @@ impl Router {
 
     pub(super) fn fan_out(&mut self, command: &Command, scope: Scope, merge: Merge, request: &Bytes) {
         let is_replica = !self.is_proxy && self.topology.own_master() != self.topology.layout.member;
-        if scope == Scope::Keys && is_replica && !command.is_read() {
+        if scope == Scope::AllKeys && is_replica {
             return self.reply(error("READONLY You can't write against a read only replica."));
         }
         self.round.can_block = command.can_block();
         self.add_job(Finish::Merge(merge));
         for shard in self.shards_in(scope) {
-            if scope == Scope::Keys && self.topology.layout.is_sharded {
+            if matches!(scope, Scope::Keys | Scope::AllKeys) && self.topology.layout.is_sharded {
                 self.add_guarded_part(shard, request.clone(), request.clone());
             } else {
                 self.add_part(shard, Shape::Single, request.clone());
@@ -90,9 +91,12 @@ impl Router {
     /// formerly led shards that it began with, however long it takes.
     fn continue_scan(&self, word: &[u8]) -> Result<(Cursor, ShardId), &'static str> {
         let (own, (former, recent)) = (self.shards_in(Scope::Keys), self.topology.formerly_led(self.now_ms));
+        // A cluster client may scan one node after another, and a shard may move between two other nodes.
+        let map = if self.is_proxy { 0 } else { self.topology.reading.map };
+        let version = self.topology.layout.version.wrapping_add(map);
         let parse = |count: usize| {
             let shards = Vec::from_iter(BTreeSet::from_iter(own.iter().chain(&former[..count]).copied()));
-            Cursor::parse(word, &shards, self.topology.layout.version).map(|it| (it, shards[it.index]))
+            Cursor::parse(word, &shards, version).map(|it| (it, shards[it.index]))
         };
         (recent + 1..=former.len()).fold(parse(recent), |parsed, count| parsed.or_else(|_| parse(count)))
     }

@@ -199,7 +199,7 @@ fn a_shard_that_may_have_missed_a_password_admits_nobody() {
         (1..3).for_each(|shard| world.doubt_users(shard));
         world.set_leader(1, Some(1));
         world.set_leader(0, Some(2));
-        world.check(1, "GET c; AUTH default old; AUTH new; GET c", "NOAUTH; WRONGPASS; OK; nil");
+        world.check(1, "GET c; AUTH default old; AUTH new; GET b", "NOAUTH; WRONGPASS; OK; nil");
         world.set_leader(0, None);
         world.check(2, "AUTH default old", "");
         world.now_ms += 7_000;
@@ -207,4 +207,18 @@ fn a_shard_that_may_have_missed_a_password_admits_nobody() {
         world.share_with(2);
         world.check(3, "HELLO 2 AUTH default old; AUTH new", "WRONGPASS; OK");
     }
+}
+
+#[test]
+fn a_shard_that_may_have_missed_a_revocation_serves_no_open_connection() {
+    let mut world = World::new(true);
+    world.everywhere(&["ACL", "SETUSER", "ann", "on", "nopass", "~*", "+@all"]);
+    world.check(1, "AUTH ann x; SET c 1", "OK; OK");
+    world.operate(0, b"*4\r\n$3\r\nACL\r\n$7\r\nSETUSER\r\n$3\r\nann\r\n$9\r\nresetkeys\r\n");
+    world.doubt_users(1);
+    world.check(1, "GET c", "");
+    world.now_ms += 7_000;
+    world.check(1, "GET c", "TRYAGAIN");
+    world.share_with(1);
+    world.check(1, "", "NOPERM");
 }

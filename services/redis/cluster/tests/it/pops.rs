@@ -39,3 +39,24 @@ fn a_pop_that_is_on_its_way_is_awaited() {
     abandon(&mut world, 1);
     world.check(2, "LRANGE a 0 -1", "[job]");
 }
+
+#[test]
+fn a_client_that_winds_down_gets_what_it_has_taken_behind_an_unanswered_request() {
+    let mut world = World::new(true);
+    world.check(1, "SET a job", "OK");
+    world.migrate(0, 1);
+    world.check(1, "GET b; GETDEL a", "");
+    assert!(world.routers[1].owes_reply());
+    world.routers[1].wind_down();
+    world.check(1, "SET a later", "UNCERTAIN; job");
+    assert!(world.closed.contains(&1) && !world.routers[1].owes_reply());
+}
+
+#[test]
+fn in_a_congestion_nothing_joins_an_unwritten_reply() {
+    let mut world = World::new(true);
+    world.check(1, "SET a job", "OK");
+    world.routers[1].set_congested(true);
+    world.check(1, "GETDEL a; GET a", "job");
+    world.check(1, "", "nil");
+}

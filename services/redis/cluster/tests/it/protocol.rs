@@ -1,5 +1,7 @@
 //! What a client of Redis Cluster sees.
 
+use quorate_redis_cluster::Reading;
+
 use crate::world::World;
 
 const MOVED_A: &str = "MOVED 15495 fd00::3:6379";
@@ -102,16 +104,91 @@ fn a_client_with_an_outdated_map_is_refused_until_it_reads_the_map_again() {
     world.ask(1, "CLUSTER SLOTS");
     world.check(2, "DBSIZE", "2");
     world.set_leader(1, Some(2));
-    for request in ["DBSIZE", "KEYS *", "SCAN 0", "FLUSHALL", "FLUSHDB"] {
+    for request in ["DBSIZE", "KEYS *", "SCAN 0"] {
         world.check(2, request, "CLUSTERDOWN");
     }
     world.check(3, "CLIENT SETINFO lib-name other; DBSIZE", "OK; 1");
     world.ask(2, "CLUSTER SHARDS");
     // The first connection may be that of another process.
-    world.check(1, "DBSIZE; DBSIZE", "CLUSTERDOWN; 1");
+    world.check(1, "DBSIZE", "CLUSTERDOWN");
+    world.ask(2, "CLUSTER SHARDS");
+    world.check(1, "DBSIZE", "1");
     // The client follows a redirection, and the map that it has read becomes current again.
     world.set_leader(1, Some(3));
     world.check(1, "GET c", "MOVED 7365 fd00::3:6379");
     world.set_leader(1, Some(2));
     world.check(1, "DBSIZE", "CLUSTERDOWN");
+}
+
+/// Returns a world in which a process has read a map that lacks a master, and another has read the current
+/// one on connection 1.
+fn with_two_processes() -> World {
+    let mut world = World::new(false);
+    world.set_leader(1, Some(1));
+    world.check(1, "SET b 1; SET c 1", "OK; OK");
+    world.ask(1, "CLUSTER SLOTS");
+    world.set_leader(1, Some(2));
+    world.ask(1, "CLUSTER SLOTS");
+    world
+}
+
+#[test]
+fn the_map_of_one_process_does_not_vouch_for_another() {
+    let mut world = with_two_processes();
+    world.check(1, "DBSIZE", "1");
+    for _ in 0..2 {
+        world.check(2, "DBSIZE", "CLUSTERDOWN");
+    }
+    world.now_ms += 60_000;
+    world.ask(1, "CLUSTER SLOTS");
+    world.check(3, "DBSIZE", "CLUSTERDOWN");
+    world.check(2, "DBSIZE", "1");
+    // This client repeats its request on a new connection.
+    world.ask(1, "CLUSTER SLOTS");
+    world.check(4, "DBSIZE", "1");
+}
+
+#[test]
+fn a_host_can_declare_that_it_has_no_older_maps() {
+    let mut world = with_two_processes();
+    world.check(3, "CLIENT SETINFO lib-name other; CLUSTER FORGET-MAPS", "OK; OK");
+    world.check(2, "DBSIZE", "1");
+    world.set_leader(1, Some(1));
+    world.check(2, "DBSIZE", "CLUSTERDOWN");
+}
+
+#[test]
+fn a_connection_is_checked_again_when_its_map_returns() {
+    let mut world = with_two_processes();
+    world.set_leader(1, Some(1));
+    world.ask(2, "CLUSTER SLOTS");
+    world.set_leader(1, Some(2));
+    world.check(1, "DBSIZE", "CLUSTERDOWN");
+}
+
+#[test]
+fn a_program_stays_in_doubt_when_the_table_overflows() {
+    let mut world = with_two_processes();
+    let (_, reading) = world.readers.all()[0];
+    (1..20_000).for_each(|program| world.readers.record(program, Reading { masters: 1, ..reading }));
+    assert!(world.readers.all().len() < 17_000);
+    world.check(2, "DBSIZE", "CLUSTERDOWN");
+}
+
+#[test]
+fn a_flush_at_any_master_reaches_all_shards() {
+    let mut world = with_two_processes();
+    world.check(2, "FLUSHALL", "OK");
+    world.set_leader(1, Some(1));
+    world.check(2, "GET b; GET c", "nil; nil");
+}
+
+#[test]
+fn a_scan_fails_if_a_shard_moves_between_two_other_nodes() {
+    let mut world = World::new(false);
+    world.set_leader(1, Some(1));
+    let cursor = String::from_iter(world.ask(1, "SCAN 0").chars().filter(char::is_ascii_digit));
+    world.check(1, &format!("SCAN {cursor}"), "[0 []]");
+    world.set_leader(2, Some(2));
+    world.check(1, &format!("SCAN {cursor}"), "ERR");
 }

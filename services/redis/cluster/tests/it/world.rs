@@ -8,7 +8,7 @@ use quorate_cache::Request;
 use quorate_commands::shard_steps::{ShardReply, ShardStep};
 use quorate_commands::{Conditions, Engine, Origin, Response, ShardRole, new_session};
 use quorate_protocol::Random;
-use quorate_redis_cluster::{Host, Layout, MapId, Node, Readers, Router, Shard, ShardId, Status, Topology};
+use quorate_redis_cluster::{Host, Layout, Node, Readers, Router, Shard, ShardId, Status, Topology};
 use quorate_resp::{Frame, encode_request};
 use quorate_table::{SlotSet, Table};
 
@@ -16,7 +16,7 @@ use quorate_table::{SlotSet, Table};
 const RANGES: [RangeInclusive<u16>; 3] = [0..=5460, 5461..=10922, 10923..=16383];
 
 const OPERATOR: u64 = 100;
-const CLIENTS: usize = 4;
+const CLIENTS: usize = 5;
 
 struct Replica {
     engine: Engine,
@@ -43,12 +43,8 @@ impl Host for Network<'_> {
 
     fn share(&mut self) {}
 
-    fn map(&mut self, program: u64) -> Option<MapId> {
-        self.readers.get(program)
-    }
-
-    fn set_map(&mut self, program: u64, map: MapId) {
-        self.readers.set(program, map);
+    fn visit_readers(&mut self, visit: &mut dyn FnMut(&mut Readers)) {
+        visit(self.readers);
     }
 }
 
@@ -62,7 +58,7 @@ pub struct World {
     pub random: Random,
     pub now_ms: u64,
     replicas: Vec<Replica>,
-    readers: Readers,
+    pub readers: Readers,
     version: u64,
     topology: Arc<Topology>,
 }

@@ -85,6 +85,9 @@ impl Engine {
     }
 
     fn push(&mut self, mut message: Message, receivers: Vec<ClientId>, woken: Option<&Client>) {
+        if message.is_lost() {
+            return self.pending.extend(receivers.into_iter().map(|id| (id, Response::Closed)));
+        }
         for id in receivers {
             let bytes = self.is_resp3(id, woken).map(|is_resp3| message.encoded(is_resp3));
             self.pending.extend(bytes.map(|bytes| (id, Response::Push(bytes))));

@@ -11,7 +11,7 @@ use quorate_resp::{Reply, parse_integer, split_request};
 use quorate_table::{Ownership, SLOT_COUNT, hash_tag, key_slot};
 
 use super::Engine;
-use crate::args::is;
+use crate::args::{is, keyword};
 use crate::channels::Topic;
 use crate::command::flags::{ANY_KEY, MAY_WRITE, NOT_QUEUED, READ, WRITE};
 use crate::command::{Args, Command, Keys};
@@ -142,6 +142,15 @@ pub(super) fn needs_login(client: &Client, args: Args) -> bool {
     !client.profile.origin.is_operator && (client.profile.user.is_none() || logs_in)
 }
 
+/// Returns true if a request must not be judged by outdated users. Subscriptions are exempt, since they span
+/// all shards: nothing is published until the users are current, and those without a right are closed then.
+fn needs_users(client: &Client, args: Args) -> bool {
+    if client.profile.origin.is_operator {
+        return is(args[0], "memcached");
+    }
+    needs_login(client, args) || !is(args[0], "ping") && !keyword(args[0]).ends_with(b"subscribe")
+}
+
 fn is_queued(client: &Client, command: &Command) -> bool {
     client.profile.is_in_transaction && !command.has(NOT_QUEUED)
 }
@@ -166,7 +175,7 @@ impl Engine {
     }
 
     /// Returns false for a leader that may have missed a change of the users, because its shard had no leader
-    /// then. It declines logins until it has compared its users with those of the first shard.
+    /// then. It declines clients until it has compared its users with those of the first shard.
     pub(super) fn has_current_users(&self) -> bool {
         !self.shard_role.is_further || self.sharding.adopted.is_some()
     }
@@ -182,7 +191,7 @@ impl Engine {
     }
 
     pub(super) fn must_decline_as_leader(&mut self, client: &Client, args: Args) -> bool {
-        self.must_defer_login(client, args) || self.must_decline(client, args)
+        !self.has_current_users() && needs_users(client, args) || self.must_decline(client, args)
     }
 
     /// Returns true if a request must go to another shard, or be repeated later.

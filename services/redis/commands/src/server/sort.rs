@@ -100,6 +100,8 @@ type Row<'a> = ((f64, Found<'a>), &'a [u8]);
 struct Reader<'a> {
     db: &'a Database,
     budget: usize,
+    /// The keys that patterns have named, if the client tracks what it reads.
+    named: Option<Vec<Vec<u8>>>,
 }
 
 impl<'a> Reader<'a> {
@@ -119,6 +121,9 @@ impl<'a> Reader<'a> {
         let rest = &pattern[star + 1..];
         let arrow = rest.windows(3).position(|bytes| bytes.starts_with(b"->"));
         let key = [&pattern[..star], element, &rest[..arrow.unwrap_or(rest.len())]].concat();
+        if let Some(named) = &mut self.named {
+            named.push(key.clone());
+        }
         let Some(entry) = self.db.table.get(self.db.selected, &key) else { return Ok(None) };
         if let Value::Hash(hash) = entry.value {
             self.db.spend_scans(hash.packed_len() + hash.expiry_scan_len(), 1)?;
@@ -202,7 +207,8 @@ fn sort(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
     if engine.is_shard() {
         query.check_slot(key_slot(args[1]))?;
     }
-    let mut reader = Reader { db: &engine.db, budget: engine.db.reply_limit() };
+    let named = client.tracking.as_ref().is_some_and(|it| it.tracks_reads()).then(Vec::new);
+    let mut reader = Reader { db: &engine.db, budget: engine.db.reply_limit(), named };
     let mut values = Vec::new();
     for element in reader.select(args[1], &query)? {
         for pattern in &query.gets {
@@ -212,6 +218,8 @@ fn sort(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
     let Some(target) = query.target else {
         reply.array(values.len());
         values.iter().for_each(|value| reply.bulk_or_null(value.as_deref()));
+        let named = reader.named.unwrap_or_default();
+        named.iter().for_each(|key| engine.db.track(key, client.id));
         return Ok(());
     };
     let values: Vec<_> = values.into_iter().map(|value| value.unwrap_or_default().into_owned()).collect();

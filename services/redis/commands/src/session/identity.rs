@@ -62,12 +62,13 @@ impl Identity {
         self.profile.user.as_ref().is_some_and(|login| login.id == NO_USER_ID)
     }
 
-    /// Returns a hash of the client's IP address and library, which is the same on all members.
+    /// Returns a hash of the client's IP address, followed by one of its library, in 32 bits each. They are
+    /// the same on all members.
     pub fn program(&self) -> u64 {
         let address = &self.profile.origin.address;
         let host = address.rsplit_once(':').map_or(&address[..], |(host, _)| host);
-        let digest = Sha256::new().chain_update(host).chain_update(" ").chain_update(&self.profile.library);
-        digest.finalize()[..8].iter().fold(0, |hash, byte| hash << 8 | u64::from(*byte))
+        let digests = [Sha256::digest(host), Sha256::digest(&self.profile.library)];
+        digests.iter().flat_map(|digest| &digest[..4]).fold(0, |hash, byte| hash << 8 | u64::from(*byte))
     }
 
     pub fn is_resp3(&self) -> bool {

@@ -9,7 +9,8 @@ use crate::common::{Driver, OPERATOR};
 const CLIENT: u64 = 77;
 
 /// Executes requests as one call, and undoes the pops whose replies are not among the first `written` bytes.
-fn lose_replies(driver: &mut Driver, lines: &str, written: usize) {
+/// Returns true if a reply is owed.
+fn lose_replies(driver: &mut Driver, lines: &str, written: usize) -> bool {
     let session = new_session(Origin::default());
     let mut requests = Vec::new();
     lines.split("; ").for_each(|line| encode_request(&Vec::from_iter(line.split(' ')), &mut requests));
@@ -20,13 +21,15 @@ fn lose_replies(driver: &mut Driver, lines: &str, written: usize) {
     };
     assert_eq!(answer.consumed as usize, requests.len());
     let mut pops = Pops::default();
-    pops.note_answer(&session, &requests, &answer.replies, 0);
+    pops.note_answer(&session, &requests, &answer, 0);
     pops.on_written(written);
+    let is_owed = pops.is_owed();
     for request in pops.into_returns() {
         let mut args = Vec::new();
         split_request(&request, &mut args);
         driver.call(OPERATOR, &args);
     }
+    is_owed
 }
 
 #[test]
@@ -37,7 +40,7 @@ fn each_kind_of_pop_is_undone_in_both_protocols() {
         driver.ask(OPERATOR, line);
     }
     let mut contents = |lines: &str| {
-        lose_replies(&mut driver, lines, 0);
+        assert!(!lose_replies(&mut driver, lines, 0), "{lines}");
         ["LRANGE l 0 -1", "SORT s ALPHA", "ZRANGE z 0 -1 WITHSCORES"].map(|line| driver.ask(OPERATOR, line))
     };
     let before = contents("PING");
@@ -64,4 +67,32 @@ fn only_unwritten_pops_outside_transactions_are_undone_and_in_their_database() {
     assert_eq!(driver.ask(OPERATOR, "LRANGE l 0 -1"), "['b' 'c']");
     let client = driver.connect();
     assert!(driver.ask(client, "TRANSFER RETURN 3 LPUSH l x").starts_with("-NOPERM"));
+}
+
+#[test]
+fn what_cannot_be_put_back_is_owed_until_it_is_written() {
+    let mut driver = Driver::new();
+    for lines in [
+        "SET k v; GETDEL k",
+        "SET k v GET",
+        "MULTI; LPOP l; EXEC",
+        "EVAL return(redis.call('lpop','l')) 0",
+        "SUBSCRIBE news; RESET; LPOP l",
+    ] {
+        driver.ask(OPERATOR, "RPUSH l a b");
+        assert!(lose_replies(&mut driver, lines, 0) && !lose_replies(&mut driver, lines, 999), "{lines}");
+    }
+    assert!(!lose_replies(&mut driver, "SET get get; GET get", 0));
+}
+
+#[test]
+fn a_key_that_expires_does_not_come_back_for_good() {
+    let mut driver = Driver::new();
+    for (fill, pop) in [("RPUSH k a", "BRPOP k 0"), ("SADD k a", "SPOP k"), ("ZADD k 1 a", "ZPOPMIN k")] {
+        driver.ask(OPERATOR, fill);
+        driver.ask(OPERATOR, "EXPIRE k 100");
+        let is_owed = lose_replies(&mut driver, pop, 0);
+        assert_eq!(driver.ask(OPERATOR, "TTL k"), "-2", "{pop}");
+        assert!(is_owed, "{pop}");
+    }
 }

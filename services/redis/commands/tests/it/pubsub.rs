@@ -97,3 +97,21 @@ fn a_subscriber_that_may_have_missed_a_message_is_closed() {
         assert_eq!(driver.is_closed(client), is_closed, "{line}");
     }
 }
+
+#[test]
+fn a_subscriber_whose_pattern_is_too_costly_is_closed() {
+    let (mut driver, [a, b, _]) = three_clients();
+    driver.ask(a, &format!("PSUBSCRIBE *{}b", "a".repeat(300)));
+    assert_eq!(driver.ask(b, &format!("PUBLISH {}b x", "a".repeat(1_000))), "0");
+    assert!(driver.is_closed(a));
+}
+
+#[test]
+fn a_key_that_only_a_pattern_of_sort_reads_is_tracked() {
+    let (mut driver, [a, b, _]) = three_clients();
+    for line in ["HELLO 3", "RPUSH l 1", "CLIENT TRACKING ON", "SORT_RO l GET w*"] {
+        driver.ask(a, line);
+    }
+    driver.ask(b, "SET w1 x");
+    assert_eq!(show_all(&driver.pushes(a)), ">['invalidate' ['w1']]");
+}

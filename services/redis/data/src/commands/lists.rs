@@ -123,6 +123,7 @@ fn push(db: &mut Database, args: Args, end: End, creates: bool, reply: &mut Repl
 
 /// Pops one element, or with a count an array of them.
 fn take(db: &mut Database, key: &[u8], end: End, wanted: Option<u64>, reply: &mut Reply) -> Result {
+    db.note_pop(key);
     let Some(list) = db.list(key)? else {
         match wanted {
             Some(_) => reply.null_array(),

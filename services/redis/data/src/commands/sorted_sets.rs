@@ -156,6 +156,7 @@ fn pop(
     many: Option<(usize, Shape)>,
     reply: &mut Reply,
 ) -> Result {
+    db.note_pop(key);
     let popped = Selection::all(db.sorted_set(key)?, is_max).limited(0, many.map_or(1, |(count, _)| count));
     match many {
         Some((_, shape)) => shape.reply(db, popped.elements(), reply)?,

@@ -31,6 +31,11 @@ impl Database {
         }
     }
 
+    /// Precedes a pop, which cannot be undone if the key may have expired by then.
+    pub fn note_pop(&mut self, key: &[u8]) {
+        self.has_expiring_pop |= self.entry(key).is_some_and(|entry| entry.expires_ms.is_some());
+    }
+
     /// Deletes a collection that has lost its last element. Strings and streams may be empty.
     pub fn delete_if_empty(&mut self, key: &[u8]) {
         let is_empty = match self.table.get(self.selected, key).map(|entry| entry.value) {

@@ -5,8 +5,34 @@ use quorate_cache::Request;
 use quorate_commands::{ClientId, Response};
 use quorate_node::groups::GroupId;
 use quorate_protocol::layout;
+use quorate_redis_cluster::{Readers, Reading};
 
 use crate::health::Health;
+
+/// A program with its [`Reading`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProgramMaps {
+    pub program: u64,
+    map: u64,
+    masters: u64,
+    guards: u64,
+}
+
+layout!(struct ProgramMaps { program, map, masters, guards });
+
+impl ProgramMaps {
+    pub fn new(program: u64, Reading { map, masters, guards }: Reading) -> Self {
+        ProgramMaps { program, map, masters, guards }
+    }
+
+    pub fn of(readers: &Readers) -> Vec<ProgramMaps> {
+        readers.all().into_iter().map(|(program, it)| ProgramMaps::new(program, it)).collect()
+    }
+
+    pub fn reading(&self) -> Reading {
+        Reading { map: self.map, masters: self.masters, guards: self.guards }
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
@@ -78,12 +104,17 @@ pub enum Message {
         group: GroupId,
         text: String,
     },
-    /// The [maps](quorate_redis_cluster::Readers) that programs have read: at the sender just now, or else
+    /// The [maps](Readers) that programs have read: at the sender just now, or else
     /// as far as it knows when the link opens. It needs level 8.
     MapsRead {
         group: GroupId,
-        maps: Vec<(u64, u64)>,
+        maps: Vec<ProgramMaps>,
         is_new: bool,
+    },
+    /// A program has sent `CLUSTER FORGET-MAPS` under this map. It needs level 8.
+    MapsForgotten {
+        group: GroupId,
+        current: ProgramMaps,
     },
 }
 
@@ -103,6 +134,7 @@ layout!(enum Message "message of a cache's link" {
     12 => UnmetSettings { group, text },
     70 => Stall { group, text },
     80 => MapsRead { group, maps, is_new },
+    81 => MapsForgotten { group, current },
 });
 
 impl Message {
@@ -121,6 +153,7 @@ impl Message {
             | Message::Acknowledge { .. }
             | Message::Stall { .. }
             | Message::MapsRead { .. }
+            | Message::MapsForgotten { .. }
             | Message::UnmetSettings { .. }
             | Message::Health(_) => None,
         }
@@ -185,7 +218,13 @@ mod tests {
 
     #[test]
     fn the_encodings_are_those_of_level_8() {
-        let message = Message::MapsRead { group: 1, maps: vec![(2, 3)], is_new: true };
-        check("tests/encodings/link-level-8.txt", &Form::of(variant), [message]);
+        let current = ProgramMaps::new(2, Reading { map: 3, masters: 4, guards: 5 });
+        let answer = quorate_commands::Answer { has_expiring_pop: true, ..Default::default() };
+        let messages = [
+            Message::MapsRead { group: 1, maps: vec![current.clone()], is_new: true },
+            Message::MapsForgotten { group: 1, current },
+            Message::Response { group: 1, client: 2, attachment: 3, response: Response::Answer(answer) },
+        ];
+        check("tests/encodings/link-level-8.txt", &Form::of(variant), messages);
     }
 }

@@ -2,14 +2,14 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use std::task::Context;
 
 use bytes::{Buf, Bytes, BytesMut};
-use quorate_kv::User;
 use quorate_kv::application::{Privilege, Resource};
+use quorate_kv::{Auth, ROOT, User};
 use quorate_memcached::{Adapter, Process};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -22,8 +22,14 @@ use crate::session::Progress;
 use crate::shared::Shared;
 use crate::time::monotonic_ms;
 
-/// How long a connection goes by the rights that it has read.
-const REFRESH_MS: u64 = 1_000;
+/// Returns true if a certificate's user may do without the cache's password. Other applications have
+/// certificates of the same authority.
+fn is_trusted(users: &Auth, cache: &str, user: &str) -> bool {
+    match users.applications().by_login(user) {
+        Some(application) => application.privilege(Resource::Cache, cache) == Some(Privilege::Admin),
+        None => user == ROOT || users.user(user).is_some_and(User::is_root),
+    }
+}
 
 /// What the connections to one port share.
 pub struct Port {
@@ -49,18 +55,6 @@ impl Port {
         }
     }
 
-    /// Returns true if a certificate's user may do without the cache's password. Other applications have
-    /// certificates of the same authority. Without authentication, every client could reset that password.
-    fn is_trusted(&self, user: &str) -> bool {
-        let Some(users) = self.shared.cluster.users() else { return false };
-        match users.applications().by_login(user) {
-            Some(application) => {
-                application.privilege(Resource::Cache, &self.cache) == Some(Privilege::Admin)
-            }
-            None => !users.is_enabled() || users.user(user).is_some_and(User::is_root),
-        }
-    }
-
     fn process(&self) -> Process {
         Process {
             id: std::process::id(),
@@ -82,7 +76,8 @@ pub struct Connection {
     output: VecDeque<Bytes>,
     /// The common name in the client's certificate.
     user: Option<String>,
-    refresh_ms: u64,
+    /// The cluster's users when that name was last checked.
+    checked_users: Weak<Auth>,
     meter: Meter,
     /// The connection is drained when the sender is dropped. `None` once no more input is read.
     draining: Option<oneshot::Receiver<()>>,
@@ -105,7 +100,7 @@ impl Connection {
             routed,
             output: VecDeque::new(),
             user,
-            refresh_ms: 0,
+            checked_users: Weak::new(),
             meter,
             draining: Some(draining),
         })
@@ -114,12 +109,15 @@ impl Connection {
     /// Applies the rights and the quotas of the certificate's user.
     fn check_user(&mut self) {
         let Some(user) = &self.user else { return };
-        let now_ms = monotonic_ms();
-        if now_ms >= self.refresh_ms {
-            self.refresh_ms = now_ms + REFRESH_MS;
-            self.adapter.set_trusted(self.port.is_trusted(user));
+        match self.port.shared.cluster.users() {
+            Some(users) if Arc::as_ptr(&users) == self.checked_users.as_ptr() => {}
+            Some(users) => {
+                self.adapter.set_trusted(is_trusted(&users, &self.port.cache, user));
+                self.checked_users = Arc::downgrade(&users);
+            }
+            None => self.adapter.set_trusted(false),
         }
-        if !self.meter.count_for(user.as_bytes(), self.adapter.take_request_count(), now_ms) {
+        if !self.meter.count_for(user.as_bytes(), self.adapter.take_request_count(), monotonic_ms()) {
             self.adapter.fail("ERROR Too many open connections");
         }
     }
@@ -230,5 +228,17 @@ impl Endpoint for Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         self.port.open_connections.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_authentication_only_the_certificate_of_root_replaces_a_password() {
+        let users = Auth::default();
+        assert!(!users.is_enabled());
+        assert!(is_trusted(&users, "pages", "root") && !is_trusted(&users, "pages", "ann"));
     }
 }

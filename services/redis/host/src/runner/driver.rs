@@ -311,6 +311,9 @@ impl Driver {
             self.route.set_claim(self.shared.cluster.member(), round, Target::Local(runner));
             self.shared.update_topology(self.route.group);
             self.shared.broadcast(&Message::Claim { group: self.route.group, round });
+            if round.is_some() {
+                crate::resharding::catch_up(&self.shared, &self.route);
+            }
         }
     }
 
