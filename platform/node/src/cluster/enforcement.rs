@@ -7,7 +7,8 @@
 //! 3. An outdated member that finds itself in the record has applied the change. Once the requests that it
 //!    has admitted before have expired, it ends its own record.
 //!
-//! Below level 8 there is no such record, so only the first step is taken.
+//! Below level 8 there is no such record, so only the first step is taken. The command still fails if the
+//! members that do not confirm are a quorum of a group.
 //!
 //! Leases would bound how stale a member can be, but every group would then stop with the first one.
 
@@ -107,15 +108,16 @@ impl Cluster {
         self: &Arc<Self>,
         concerned: Vec<(&str, &DirectoryEntry)>,
     ) -> Result<(), NotInEffect> {
-        if self.node.level.get() < levels::OUTDATED_MEMBERS {
-            for member in self.await_members().await {
-                tracing::info!(member = self.members().name_of(member), "a change is not confirmed");
+        let outdated = match self.node.level.get() {
+            levels::OUTDATED_MEMBERS.. => {
+                // The change is made, so this task goes on even if the caller gives up.
+                let task = self.node.runtime.spawn(Arc::clone(self).confirm_or_bar());
+                task.await.unwrap_or(Err(NotApplied("the member stops")))?
             }
-            return Ok(());
-        }
-        // The change is made, so this task goes on even if the caller gives up.
-        let task = self.node.runtime.spawn(Arc::clone(self).confirm_or_bar());
-        let outdated = task.await.unwrap_or(Err(NotApplied("the member stops")))?;
+            levels::ACCESS_CALLS.. => self.await_members().await,
+            // No other member can confirm, so only those that do not answer at all count.
+            _ => self.await_members().await.into_iter().filter(|member| !self.can_ask(*member)).collect(),
+        };
         let is_open = |(name, entry): &(&str, &DirectoryEntry)| {
             GroupKind::of(name).has_consensus() && entry.may_commit_among(&outdated)
         };

@@ -7,10 +7,11 @@ use quorate_api::proto::etcdserverpb::{AuthenticateRequest, RangeRequest, WatchC
 use quorate_api::proto::quorate::LogOutRequest;
 use quorate_harness::proxy::Proxies;
 use quorate_harness::raw::{self, Raw, Watching};
-use quorate_harness::{Cluster, TIMEOUT, run_async, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, run_async, wait_until};
 
-use crate::common::setup;
+use crate::common::{program, setup};
 use crate::files::outages::said;
+use crate::released::{folder, program_of};
 
 struct Network {
     cluster: Cluster,
@@ -65,6 +66,29 @@ fn a_deletion_fails_while_a_majority_of_the_keyspace_is_cut_off() {
     network.cluster.await_write(&[0]);
     let refusal = network.run(0, "keyspace delete k --command-timeout=60s").expect_err("m3 and m4 serve it");
     assert!(refusal.contains("m3") && refusal.contains("m4"), "{refusal}");
+}
+
+#[test]
+fn a_deletion_during_an_upgrade_fails_while_the_keyspace_may_still_take_writes() {
+    let Some(release) = folder("-0.5") else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut cluster =
+        Cluster::start(Setup { level: Some(7), ..Setup::new(program_of(&release, directory.path()), 3) });
+    for name in ["confirmed", "unconfirmed"] {
+        cluster.retry(&[0], &["keyspace", "create", name, "--replicas=1"], TIMEOUT);
+        cluster.retry(&[0], &["keyspace", "move", name, "m2"], TIMEOUT);
+    }
+    cluster.stop(0);
+    cluster.set_binary(0, program().as_ref());
+    cluster.restart(0);
+    cluster.retry(&[0], &["put", "a", "1", "--keyspace=confirmed"], TIMEOUT);
+    cluster.ok(0, &["keyspace", "delete", "confirmed", "--force", "--command-timeout=30s"]);
+
+    cluster.kill(2);
+    cluster.await_write(&[0]);
+    let output =
+        cluster.run(&[0], &["keyspace", "delete", "unconfirmed", "--force", "--command-timeout=30s"]);
+    assert!(!output.status.success() && said(&output).contains("is not yet in effect"), "{output:?}");
 }
 
 #[test]
