@@ -25,7 +25,7 @@ const INDEX_REPAIR_MS: u64 = 20_000;
 const POLL_MS: u64 = 500;
 
 /// How long a member has to say whether its disks work.
-const REPORT_TIMEOUT_MS: u64 = 2_000;
+const REPORT_TIMEOUT_MS: u64 = 10_000;
 
 /// The state of one call of [`Volumes::unreadable`].
 struct Search<'a> {

@@ -64,7 +64,7 @@ pub(super) struct Experience {
     pub code: Option<Code>,
     /// A member could not tell whether it has a piece.
     pub has_met_damaged_index: bool,
-    /// Members that may have a piece which was not found: they were down, or a read there has failed.
+    /// Members that may have a piece which was not found: they were down, or have failed the last pass.
     pub undecided: BTreeSet<u64>,
 }
 
@@ -174,7 +174,7 @@ impl Volumes {
             Err(Error::IndexDamaged) => seen.has_met_damaged_index = true,
             _ => {}
         }
-        seen.undecided.insert(member);
+        seen.undecided.extend(is_last_pass.then_some(member));
         None
     }
 
