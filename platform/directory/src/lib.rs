@@ -424,6 +424,7 @@ impl Directory {
         if name == DEFAULT_KEYSPACE || self.keyspaces.contains_key(&name) {
             return Err(Error::Exists);
         }
+        self.lineage.check_creation(&name)?;
         self.check_port(&name, settings.port)?;
         if self.limited_len() >= MAX_KEYSPACES {
             return Err(Error::TooManyEntries);

@@ -22,7 +22,7 @@ use alloc::string::String;
 
 use quorate_protocol::layout;
 
-use crate::{Directory, FIRST_GROUP, GroupKind, MAX_KEYSPACES};
+use crate::{Directory, Error, FIRST_GROUP, GroupKind, MAX_KEYSPACES};
 
 /// 2026-01-01 in microseconds since the Unix epoch. Counted from there, revisions stay below 2^53, which
 /// JSON's readers keep exactly, for more than 280 years.
@@ -62,6 +62,7 @@ pub struct Lineage {
 struct Predecessor {
     /// 0 if the keyspace is forgotten.
     id: u32,
+    /// 0 until it has been set after the deletion.
     next_revision: i64,
 }
 
@@ -70,15 +71,16 @@ pub enum LineageChange {
     /// Gives the cluster this identity, unless it has one. A cluster that gets it and whose trash is off also
     /// gets this retention.
     Identify { cluster: u64, trash_retention_ms: u64 },
-    /// Sets the revision at which the next keyspace of this name is founded.
-    NextRevision { name: String, revision: i64 },
+    /// Sets the revision at which the next keyspace of this name is founded. It is ignored unless
+    /// `predecessor` is still the [last deleted one](Lineage::last_deleted).
+    NextRevision { name: String, revision: i64, predecessor: u32 },
 }
 
 layout!(struct Lineage { cluster, restored_revision, deleted, has_forgotten, first_revisions });
 layout!(struct Predecessor { id, next_revision });
 layout!(enum LineageChange "lineage: unknown change" {
     1 => Identify { cluster, trash_retention_ms },
-    2 => NextRevision { name, revision },
+    2 => NextRevision { name, revision, predecessor },
 });
 
 /// FNV-1a. The results are stored, so this function never changes.
@@ -98,13 +100,25 @@ impl Lineage {
         self.has_forgotten || self.deleted.contains_key(&hash(name))
     }
 
+    /// Returns the id of the keyspace that was last deleted under this name, or 0 if none is known.
+    pub fn last_deleted(&self, name: &str) -> u32 {
+        self.deleted.get(&hash(name)).map_or(0, |predecessor| predecessor.id)
+    }
+
+    /// Refuses a creation that was prepared before a keyspace of its name was deleted. That one existed
+    /// during the call.
+    pub(crate) fn check_creation(&self, name: &str) -> Result<(), Error> {
+        let is_outdated = self.deleted.get(&hash(name)).is_some_and(|it| it.next_revision == 0);
+        if is_outdated && self.cluster != 0 { Err(Error::Exists) } else { Ok(()) }
+    }
+
     /// Returns the revision at which a group is founded, unless that is 1.
     pub fn first_revision(&self, id: u32) -> Option<i64> {
         self.first_revisions.get(&id).copied()
     }
 
     pub(crate) fn record_deletion(&mut self, name: &str, id: u32) {
-        self.record(name, Predecessor { id, next_revision: 1 });
+        self.record(name, Predecessor { id, next_revision: 0 });
     }
 
     /// Below level 8 nothing is recorded, because members of earlier releases must have the same state.
@@ -167,9 +181,10 @@ impl Directory {
                 }
             }
             LineageChange::Identify { .. } => {}
-            LineageChange::NextRevision { ref name, revision } => {
-                let id = self.lineage.deleted.get(&hash(name)).map_or(0, |predecessor| predecessor.id);
-                self.lineage.record(name, Predecessor { id, next_revision: revision });
+            LineageChange::NextRevision { ref name, revision, predecessor: id } => {
+                if id == self.lineage.last_deleted(name) {
+                    self.lineage.record(name, Predecessor { id, next_revision: revision });
+                }
             }
         }
     }
@@ -194,16 +209,19 @@ mod tests {
         assert_eq!(directory.change(&change, &[7]), Ok(()));
     }
 
-    fn create(directory: &mut Directory, revision: i64) -> u32 {
-        apply(
-            directory,
-            DirectoryChange::Lineage(LineageChange::NextRevision { name: "a".into(), revision }),
-        );
+    fn next_revision(directory: &Directory, revision: i64) -> DirectoryChange {
+        let predecessor = directory.lineage().last_deleted("a");
+        DirectoryChange::Lineage(LineageChange::NextRevision { name: "a".into(), revision, predecessor })
+    }
+
+    fn creation() -> DirectoryChange {
         let settings = GroupSettings::default();
-        apply(
-            directory,
-            DirectoryChange::Create { name: "a".into(), settings, write_quorum: 0, replicas: Vec::new() },
-        );
+        DirectoryChange::Create { name: "a".into(), settings, write_quorum: 0, replicas: Vec::new() }
+    }
+
+    fn create(directory: &mut Directory, revision: i64) -> u32 {
+        apply(directory, next_revision(directory, revision));
+        apply(directory, creation());
         directory.last_id()
     }
 
@@ -284,10 +302,24 @@ mod tests {
             directory.lineage.record_deletion(&alloc::format!("k{id}"), id);
         }
         assert!(directory.lineage().has_predecessor("a"));
-        directory.change_lineage(&LineageChange::NextRevision { name: "a".into(), revision: 70 });
+        apply(directory, next_revision(directory, 70));
         directory.lineage.record_deletion("b", 20_000);
         directory.lineage.record_creation("a", 20_001);
         assert_eq!(directory.lineage().first_revision(20_001), Some(70));
         assert_eq!(directory.lineage.deleted.len(), MAX_KEYSPACES);
+    }
+
+    #[test]
+    fn a_creation_that_stalls_during_the_life_of_a_namesake_is_refused() {
+        let directory = &mut Directory::default();
+        identify(directory, 5);
+        let stalled = next_revision(directory, 50);
+        let id = create(directory, 60);
+        apply(directory, DirectoryChange::Remove { id });
+        assert_eq!(directory.change(&creation(), &[7]), Err(Error::Exists));
+        apply(directory, stalled);
+        assert_eq!(directory.change(&creation(), &[7]), Err(Error::Exists));
+        let id = create(directory, 70);
+        assert_eq!(directory.lineage().first_revision(id), Some(70));
     }
 }

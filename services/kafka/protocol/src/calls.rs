@@ -9,6 +9,7 @@ mod cluster;
 mod config_resources;
 mod configs;
 mod consumers;
+mod duplicates;
 mod fetch;
 mod groups;
 mod lookup;

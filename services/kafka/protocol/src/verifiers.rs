@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_kv::application::LOGIN_PREFIX;
 use quorate_kv::{Auth, AuthChange, Secret};
 use quorate_scram::{DEFAULT_ITERATIONS, Mechanism, SALT_BYTES, Verifier};
 use tokio::sync::Semaphore;
@@ -48,6 +49,46 @@ fn common_key(auth: &Auth) -> Option<Secret> {
     oldest.map(|(_, it)| it.without_verifiers()).or_else(of_application)
 }
 
+/// What a challenge shows of the program that has made a verifier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Form {
+    /// The length of a random salt. `None` stands for the salt of Kafka's tools: 130 bits in base 36.
+    salt_bytes: Option<usize>,
+    iterations: u32,
+}
+
+impl Form {
+    const OWN: Form = Form { salt_bytes: Some(SALT_BYTES), iterations: DEFAULT_ITERATIONS };
+
+    fn of(Verifier { salt, iterations, .. }: &Verifier) -> Form {
+        let is_number = salt.iter().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase());
+        let is_kafkas = is_number && (20..=26).contains(&salt.len());
+        Form { salt_bytes: (!is_kafkas).then_some(salt.len()), iterations: *iterations }
+    }
+
+    /// Returns a salt of this form that depends only on `key` and `name`.
+    fn salt(self, key: &[u8], name: &str) -> Vec<u8> {
+        let first = Mechanism::Sha256.hmac(key, format!("SCRAM salt of {name}").as_bytes());
+        let blocks = std::iter::successors(Some(first), |last| Some(Mechanism::Sha256.hmac(key, last)));
+        let mut bytes = Vec::from_iter(blocks.flatten().take(self.salt_bytes.unwrap_or(17)));
+        if self.salt_bytes.is_some() {
+            return bytes;
+        }
+        bytes[0] &= 0b11;
+        let mut digits = Vec::new();
+        while bytes.iter().any(|byte| *byte != 0) {
+            let mut rest = 0_usize;
+            for byte in &mut bytes {
+                let dividend = rest << 8 | usize::from(*byte);
+                *byte = (dividend / 36) as u8;
+                rest = dividend % 36;
+            }
+            digits.insert(0, b"0123456789abcdefghijklmnopqrstuvwxyz"[rest]);
+        }
+        digits
+    }
+}
+
 impl Verifiers {
     pub fn new() -> Arc<Self> {
         Arc::new(Verifiers {
@@ -63,10 +104,21 @@ impl Verifiers {
     pub fn parameters(&self, auth: &Auth, name: &str, mechanism: Mechanism) -> Option<(Vec<u8>, u32)> {
         let common = auth.applications().secret(name).cloned().or(common_key(auth));
         let key = common.map(|it| it.0.to_vec()).or(self.salt_key.map(Vec::from))?;
-        let mut salt = Mechanism::Sha256.hmac(&key, format!("SCRAM salt of {name}").as_bytes());
-        salt.truncate(SALT_BYTES);
+        // Other names get one of the forms that users have, so no form proves that a user exists.
+        let mut forms = BTreeSet::from([Form::OWN]);
+        if !name.starts_with(LOGIN_PREFIX) {
+            let passwords = auth.users().filter_map(|(_, it)| it.password.as_ref());
+            let verifiers = passwords.flat_map(quorate_scram::verifiers);
+            forms.extend(verifiers.filter(|it| it.mechanism == mechanism).map(|it| Form::of(&it)));
+        }
+        let rank = |form: &Form| {
+            let text = format!("SCRAM form {} {} of {name}", form.salt_bytes.unwrap_or(0), form.iterations);
+            Mechanism::Sha256.hmac(&key, text.as_bytes())
+        };
+        let form = forms.into_iter().min_by_key(rank)?;
+        let imitated = (form.salt(&key, name), form.iterations);
         let verifier = stored(auth, name).into_iter().find(|it| it.mechanism == mechanism);
-        Some(verifier.map_or((salt, DEFAULT_ITERATIONS), |it| (it.salt, it.iterations)))
+        Some(verifier.map_or(imitated, |it| (it.salt, it.iterations)))
     }
 
     pub async fn get(self: &Arc<Self>, auth: &Auth, name: &str, mechanism: Mechanism) -> Option<Verifier> {
@@ -134,5 +186,22 @@ mod tests {
         assert_eq!(salt("$2a", "bob"), salt("$2a\nSCRAM-1", "bob"));
         assert_ne!(salt("$2a", "bob"), salt("$2a", "carol"));
         assert_ne!(salt("!\nSCRAM-1", "bob"), salt("!\nSCRAM-1", "bob"), "a verifier is never the key");
+    }
+
+    #[test]
+    fn unknown_names_get_the_challenge_of_kafkas_tools_too() {
+        let verifier = Verifier::of_salted(Mechanism::Sha256, &[1; 32], b"1k9z0c7w3m5x8q2v6b4n1j0h7g", 8192);
+        let password = quorate_scram::with_verifiers(&Secret("$2a".into()), &[verifier]);
+        let users = BTreeMap::from([("alice".into(), User::new(Some(password), 1, BTreeSet::new()))]);
+        let auth = Auth::from_parts(false, 1, users, BTreeMap::new()).unwrap();
+        let forms = |prefix: &str| {
+            BTreeSet::from_iter((0..40).map(|number| {
+                let name = format!("{prefix}{number}");
+                let (salt, count) = Verifiers::new().parameters(&auth, &name, Mechanism::Sha256).unwrap();
+                Form::of(&Verifier::of_salted(Mechanism::Sha256, &[1; 32], &salt, count))
+            }))
+        };
+        assert_eq!(forms("user"), [Form::OWN, Form { salt_bytes: None, iterations: 8192 }].into());
+        assert_eq!(forms(LOGIN_PREFIX), [Form::OWN].into());
     }
 }

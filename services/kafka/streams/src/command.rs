@@ -191,11 +191,34 @@ pub enum Command {
 }
 
 /// Where a batch is, after it was appended or recognized as a duplicate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     pub base_offset: i64,
     /// The partition's start offset.
     pub start_offset: i64,
+    /// Always false below level 8. It is encoded by inverting the start offset, which is never negative.
+    pub is_duplicate: bool,
+}
+
+impl core::fmt::Debug for Appended {
+    fn fmt(&self, out: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        let mut out = out.debug_struct(if self.is_duplicate { "Duplicate" } else { "Appended" });
+        out.field("base_offset", &self.base_offset).field("start_offset", &self.start_offset).finish()
+    }
+}
+
+impl Encode for Appended {
+    fn encode(&self, out: &mut Writer) {
+        let start = if self.is_duplicate { !self.start_offset } else { self.start_offset };
+        (self.base_offset, start).encode(out);
+    }
+}
+
+impl Decode for Appended {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        let (base_offset, start): (i64, i64) = Decode::decode(input)?;
+        Ok(Appended { base_offset, start_offset: start.max(!start), is_duplicate: start < 0 })
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -295,7 +318,6 @@ layout!(struct Offload { partition, base_offset, end_offset, blob });
 layout!(struct Import { partition, first_offset, end_offset, is_start, batches });
 layout!(struct GroupOffset { group, partition, offset });
 layout!(struct Unsubscribed { group, topic, topic_name });
-layout!(struct Appended { base_offset, start_offset });
 layout!(enum Command "shard: unknown command" {
     1 => Append(appends),
     2 => Offload(offloads),

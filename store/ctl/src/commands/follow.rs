@@ -63,6 +63,10 @@ pub struct Follow {
     /// Once the target has caught up, make the source refuse writes, copy the last changes, and exit
     #[arg(long)]
     switch: bool,
+    /// Switch from an etcd 3.5 with authentication, although anybody who reaches it can then make himself its
+    /// `root`, and read its data
+    #[arg(long, requires = "switch")]
+    accept_open_source: bool,
 }
 
 /// The interval between checks of the source cluster's revision.
@@ -162,6 +166,9 @@ impl Follow {
         revision(&source).await?;
         if self.switch {
             fence::check(&source).await?;
+            if !self.accept_open_source {
+                fence::check_protection(&source).await?;
+            }
         }
         fill::wait_for(&target).await?;
         if revision(&target).await? <= fill::EMPTY && revision(&source).await? > fill::EMPTY {

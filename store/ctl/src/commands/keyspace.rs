@@ -37,7 +37,7 @@ enum Action {
         #[arg(long, value_name = "FILE")]
         snapshot: Option<PathBuf>,
         /// Skip no revisions: continue at those of the snapshot, or of a later `follow`, even if another
-        /// keyspace has had the name
+        /// keyspace has had the name. Clients that have seen later revisions then miss changes
         #[arg(long)]
         keep_history: bool,
     },
@@ -46,7 +46,8 @@ enum Action {
         name: String,
         /// Snapshot file written by `snapshot save`
         file: PathBuf,
-        /// Continue at the snapshot's revision, with its history, instead of skipping ahead
+        /// Continue at the snapshot's revision, with its history. Clients that have seen later revisions then
+        /// miss changes
         #[arg(long)]
         keep_history: bool,
     },

@@ -141,3 +141,23 @@ fn a_signal_during_a_rollback_does_not_leave_the_source_closed() {
     switch.ends_with(1, &["takes writes again"]);
     cluster.ok(0, &["put", "k", "open"]);
 }
+
+#[test]
+fn an_etcd_that_the_switch_would_open_to_strangers_is_closed_only_on_request() {
+    for binary in etcd::find() {
+        let old = Etcd::start(&binary);
+        if !old.version.starts_with("3.5.") {
+            continue;
+        }
+        let new = start(1);
+        let [from, to] = [old.endpoint(), new.endpoint(0)];
+        for line in ["put k v", "user add root:secret", "user grant-role root root", "auth enable"] {
+            ok(&Vec::from_iter(line.split(' ').chain(["--endpoints", &from])));
+        }
+        let switch = ["follow", "--from", &from, "--to", &to, "--user", "root:secret", "--switch"];
+        let stranger = ["user", "add", "eve:secret", "--endpoints", &from];
+        assert!(refused(&switch, 1).contains("--accept-open-source"));
+        refused(&stranger, 1);
+        ok(&[&switch[..], &["--accept-open-source"]].concat());
+    }
+}

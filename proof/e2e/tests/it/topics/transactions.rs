@@ -236,3 +236,33 @@ mod long {
         wait_until!(read(&cluster, left, "c") == compacted, TIMEOUT, "{:.200}", read(&cluster, left, "c"));
     }
 }
+
+/// KafkaJS does this after a send that has failed, but was stored.
+#[test]
+fn sequence_numbers_that_are_used_again_acknowledge_no_other_batch() {
+    let cluster = &Cluster::start(super::setup(1).at_highest_level());
+    let kafka = &mut client(cluster, &[0]);
+    kafka.create_topic("t", 2, &[]);
+    let request = init_producer_id::Request { transactional_id: None, ..initialization("") };
+    let id = kafka.retry(5, &request, |it| it.error).producer_id;
+    let mut send = |value: &str, later_ms: i64| {
+        let record = |timestamp| Record { timestamp, value: Some(value.as_bytes()), ..Record::default() };
+        let batch =
+            records::build(&[base_time_ms(), base_time_ms() + later_ms].map(record), Some((id, 0, 0)));
+        let answer = kafka.retry(9, &production("t", 1, batch), |it| it.topics[0].partitions[0].error);
+        answer.topics[0].partitions[0].error
+    };
+    let codes = [send("a", 0), send("a", 0), send("a", 5), send("b", 0)];
+    assert_eq!(codes, [Code::NONE, Code::NONE, Code::NONE, Code::OUT_OF_ORDER_SEQUENCE_NUMBER]);
+
+    let writer = Writer::new(kafka, "id");
+    let Writer { id, producer_id, producer_epoch } = writer;
+    let batch = writer.batch(&[("key", Some("value"))]);
+    for _retry in 0..2 {
+        assert_eq!(writer.send_batch(kafka, "t", 0, batch.clone()), Code::NONE);
+    }
+    let abort =
+        end_txn::Request { transactional_id: id.into(), producer_id, producer_epoch, committed: false };
+    assert_eq!(kafka.retry(3, &abort, |it| it.error).error, Code::NONE);
+    assert_eq!(writer.send_batch(kafka, "t", 0, batch), Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
+}

@@ -40,9 +40,9 @@ impl Caller<'_> {
         // A first group that has skipped revisions was restored or recovered, and may lack whole keyspaces.
         if directory.lineage().has_predecessor(name) || self.revision() >= BLIND_REVISION_STEP {
             let revision = if keeps_history { 1 } else { self.revision_after(name).await };
-            let change =
-                DirectoryChange::Lineage(LineageChange::NextRevision { name: name.into(), revision });
-            self.propose(&Command::Keyspace(change)).await?.outcome?;
+            let predecessor = directory.lineage().last_deleted(name);
+            let change = LineageChange::NextRevision { name: name.into(), revision, predecessor };
+            self.propose(&Command::Keyspace(DirectoryChange::Lineage(change))).await?.outcome?;
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
         }
         call.add_tickets(request, &mut appends[first_of_request..]).await;
     }
-    let append = |appends| async { map_errors(streams.append(appends).await, Refusal::from) };
+    let append = |appends| async { map_errors(first.append_checked(appends).await, Refusal::from) };
     let mut results = on_accepted(appends, append).await.into_iter().zip(record_errors);
     let mut reply = Reply::default();
     for (call, request) in &requests {

@@ -143,7 +143,12 @@ impl<S: Storage> ShardState<S> {
             Err(Error::OutOfOrderSequence) if self.can_skip_ahead(*id, &header) => None,
             result => result?,
         };
+        let opened_at = head.open.get(&header.producer).map(|open| open.first_offset);
         let base_offset = match duplicate {
+            // The earlier batch has ended with its transaction, so it cannot stand for this one.
+            Some(offset) if ticket.is_some() && opened_at.is_none_or(|first| offset < first) => {
+                return Err(Error::OutOfOrderSequence);
+            }
             Some(earlier_offset) => earlier_offset,
             // The batch is not transactional, but its producer has an open transaction here. Consumers would
             // mistake the batch for a part of that transaction.
@@ -153,7 +158,7 @@ impl<S: Storage> ShardState<S> {
             None if !self.can_remember(*id, header.producer) => return Err(Error::TooManyProducers),
             None => self.store_batch(*id, batch, time_ms, writes),
         };
-        Ok(Appended { base_offset, start_offset })
+        Ok(Appended { base_offset, start_offset, is_duplicate: duplicate.is_some() && self.is_upgraded })
     }
 
     /// Adds a well-formed batch to a tail, and returns its base offset.

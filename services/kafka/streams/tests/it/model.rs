@@ -101,7 +101,7 @@ impl Log {
 
     pub fn append(&mut self, batch: Batch, first_new_producer: i64, now_ms: u64) -> Result<Appended, Error> {
         if let Some(base_offset) = self.check(&batch, first_new_producer)? {
-            return Ok(Appended { base_offset, start_offset: self.start_offset });
+            return Ok(Appended { base_offset, start_offset: self.start_offset, is_duplicate: false });
         }
         let base_offset = self.end_offset;
         let placed = batch.placed(base_offset);
@@ -124,7 +124,7 @@ impl Log {
             self.producers.remove(&oldest);
             self.forgotten.insert(oldest);
         }
-        Ok(Appended { base_offset, start_offset: self.start_offset })
+        Ok(Appended { base_offset, start_offset: self.start_offset, is_duplicate: false })
     }
 
     pub fn offload(&mut self, offload: &Offload, epoch: u32) -> Result<(), Error> {

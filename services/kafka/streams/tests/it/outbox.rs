@@ -365,7 +365,10 @@ fn a_transaction_that_outlasts_a_recovery_lets_no_topic_reuse_offsets() {
     for (created_ms, base_offset) in [(START_MS + 1_000, STEP), (START_MS + 9_000, 0)] {
         let append = Append { partition: partition(created_ms * 1024, 0), ..append(0) };
         let outcome = shard.apply(START_MS + 5_000, Command::Append(vec![append]));
-        assert_eq!(outcome, Outcome::Appended(vec![Ok(Appended { base_offset, start_offset: 0 })]));
+        assert_eq!(
+            outcome,
+            Outcome::Appended(vec![Ok(Appended { base_offset, start_offset: 0, is_duplicate: false })])
+        );
     }
 }
 

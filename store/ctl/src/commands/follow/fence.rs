@@ -28,6 +28,20 @@ pub(super) async fn check(source: &Client) -> Result<(), ClientError> {
     )))
 }
 
+/// Fails if closing the source would end its protection: under an alarm, etcd 3.5 lets anybody change users.
+pub(super) async fn check_protection(source: &Client) -> Result<(), ClientError> {
+    let status = source.read(&pb::StatusRequest {}).await?;
+    let is_affected = status.release.is_empty() && status.version.starts_with("3.5.");
+    if !is_affected || !source.read(&pb::AuthStatusRequest {}).await?.enabled {
+        return Ok(());
+    }
+    Err(ClientError::Input(
+        "once etcd 3.5 is closed to writes, anybody who reaches it can change its users, and so read its \
+         data: block strangers from it, and add --accept-open-source; the source is unchanged"
+            .into(),
+    ))
+}
+
 /// Returns the final revision. Call it after the source is closed.
 pub(super) async fn last_revision(source: &Client) -> Result<i64, ClientError> {
     // A transaction across keyspaces that was prepared before the alarm can still commit. A read of all keys
