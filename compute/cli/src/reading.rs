@@ -79,8 +79,8 @@ impl FileSchema {
                 }
                 println!("{}", columns(&layout)?);
             }
-            layout.warnings().for_each(|warning| println!("{warning}"));
-            layout.columns.iter().filter_map(ColumnLayout::rounding_warning).for_each(|it| println!("{it}"));
+            layout.warnings().chain(layout.doubts()).for_each(|warning| println!("{warning}"));
+            layout.columns.iter().filter_map(ColumnLayout::rounding_doubt).for_each(|it| println!("{it}"));
             layout.left_out.iter().for_each(|path| println!("{}: not read", path.display()));
         }
         Ok(())

@@ -57,7 +57,7 @@ impl Server {
                 "{pipe} is a pipe, which only one query could read: write it to a file"
             )));
         }
-        self.tables.warn_of_unused_options();
+        self.tables.check_options()?;
         let arguments = std::env::args_os().skip(1).chain(["--worker".into()]);
         let worker = std::iter::once(std::env::current_exe()?.into()).chain(arguments).collect();
         quorate_flight::serve(&self.options, self.tables.names(), worker).map_err(Error)

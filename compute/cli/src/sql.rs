@@ -37,7 +37,7 @@ pub struct Query {
 
 impl Query {
     pub fn fixed(mut self, place: &RunTarget) -> Result<Self, quorate_cluster::Error> {
-        self.tables.warn_of_unused_options();
+        self.tables.check_options()?;
         self.tables = self.tables.fixed(place)?;
         self.is_printed = place.output.is_none();
         let Some(output) = &place.output else { return Ok(self) };

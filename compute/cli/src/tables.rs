@@ -19,9 +19,9 @@ pub struct Tables {
     tables: Vec<(String, String)>,
     /// Override how files are read, for all tables or only for TABLE; for example header=no. The options,
     /// with their values in parentheses: comment, dates (day-first, month-first), decimal (a comma),
-    /// empty-rows (keep), encoding, escape, format, header (yes, no), quote, separator, skip (a number of
-    /// lines), table-log (ignore), type.COLUMN (text, bigint, double, boolean, date, timestamp), version (of
-    /// a Delta Lake table)
+    /// empty-rows (keep, skip), encoding, escape, format, header (yes, no), quote, same-names (record),
+    /// separator, skip (a number of lines), table-log (ignore), totals (keep), type.COLUMN (text, bigint,
+    /// double, boolean, date, timestamp), version (of a Delta Lake table)
     #[arg(long = "read", value_name = "[TABLE:]OPTION=VALUE", value_parser = reading::parse)]
     #[serde(default)]
     readings: Vec<Reading>,
@@ -64,13 +64,14 @@ impl Tables {
         self
     }
 
-    /// Warns of each `--read TABLE:…` that names no table, and so has no effect.
-    pub fn warn_of_unused_options(&self) {
+    /// Fails if a `--read TABLE:…` names no table, and so would have no effect.
+    pub fn check_options(&self) -> Result<(), Error> {
         for table in self.readings.iter().filter_map(|(table, ..)| table.as_ref()) {
             if self.tables.iter().all(|(name, _)| name != table) {
-                eprintln!("warning: --read names the table {table}, but no --table does");
+                return Err(Error::Engine(format!("--read names the table {table}, but no --table does")));
             }
         }
+        Ok(())
     }
 
     pub fn register(&self, cx: &Context) -> Result<(), Error> {

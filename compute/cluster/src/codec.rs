@@ -13,7 +13,7 @@ use ballista_core::serde::BallistaPhysicalExtensionCodec;
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
 use quorate_dataset::cluster::{
     FenceExec, Plan, Setting, Stage, StageExec, checked_function, decode_scan, encode_scan, extreme,
-    is_extreme, is_sum, sum,
+    is_extreme, is_sum, mean_of_durations, sum,
 };
 use quorate_dataset::datafusion::arrow::ipc::reader::StreamReader;
 use quorate_dataset::datafusion::arrow::ipc::writer::StreamWriter;
@@ -38,7 +38,7 @@ const FENCE: &[u8] = b"quorate fence";
 /// Marks the overflow-checked `sum` that `quorate_dataset` uses in place of DataFusion's `sum`.
 const SUM: &[u8] = b"quorate sum";
 
-/// Marks the other functions that `quorate_dataset` replaces. These are `min`, `max`, and the
+/// Marks the other functions that `quorate_dataset` replaces. These are `min`, `max`, `avg`, and the
 /// overflow-checked operators. The decoder tells them apart by name.
 const CHECKED: &[u8] = b"quorate checked";
 
@@ -180,7 +180,7 @@ impl PhysicalExtensionCodec for Codec {
             out.extend_from_slice(SUM);
             return Ok(());
         }
-        if is_extreme(function) {
+        if is_extreme(function) || *function == mean_of_durations() {
             out.extend_from_slice(CHECKED);
             return Ok(());
         }
@@ -190,7 +190,7 @@ impl PhysicalExtensionCodec for Codec {
     fn try_decode_udaf(&self, name: &str, bytes: &[u8]) -> Result<Arc<AggregateUDF>> {
         match bytes {
             SUM => Ok(Arc::new(sum())),
-            CHECKED if let Some(function) = extreme(name) => Ok(Arc::new(function)),
+            CHECKED => Ok(Arc::new(extreme(name).unwrap_or_else(mean_of_durations))),
             _ => self.others.try_decode_udaf(name, bytes),
         }
     }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
 use quorate_dataset::cluster::{Part, commit, commit_file};
 use quorate_dataset::{Context, Settings};
-use quorate_filesystem::{check_free, create_folder, hidden_beside, is_in_bucket, remove_folder};
+use quorate_filesystem::{check_free, create_private_folder, hidden_beside, is_in_bucket, remove_folder};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -255,7 +255,7 @@ struct Scratch(PathBuf);
 
 impl Scratch {
     fn new(path: PathBuf) -> Result<Self, Error> {
-        create_folder(&path)
+        create_private_folder(&path)
             .map_err(|error| Error::new(format!("cannot create {}: {error}", path.display())))?;
         Ok(Scratch(path))
     }

@@ -94,7 +94,7 @@ impl Options {
 /// Runs tasks until the process is told to end.
 pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     let secret = options.store.secret()?;
-    options.listen.warn_if_open(&secret).await;
+    options.listen.check_protected(&options.store).await?;
     let store = options.store.connect().await?;
     let build = build()?;
     let mut schedulers = follow(&store, SCHEDULER).await?;

@@ -1,6 +1,7 @@
 //! The store's keys as input and output of jobs.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -126,6 +127,32 @@ fn end_of(prefix: &str) -> Vec<u8> {
     end
 }
 
+/// Fails if a key begins with `prefix`. A result would replace such keys, or be mixed with them.
+pub async fn check_no_keys(store: &Client, prefix: &str) -> Result<(), Error> {
+    match store.clone().get(prefix, Some(GetOptions::new().with_prefix().with_count_only())).await?.count() {
+        0 => Ok(()),
+        _ => Err(Error::new(format!(
+            "{prefix} has keys already: delete them, or add to them with --merge-keys"
+        ))),
+    }
+}
+
+/// Fails if two lines have the same key, since only one of their values would be kept.
+fn check_unique(files: &[PathBuf]) -> Result<(), Error> {
+    let mut keys = HashSet::new();
+    for path in files {
+        for line in BufReader::new(File::open(path)?).lines() {
+            let line = line?;
+            if let Some(key) = keys.replace(line.split('\t').next().unwrap_or_default().to_owned()) {
+                return Err(Error::new(format!(
+                    "the result has the key {key:?} twice, so no key was written"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Writes each line of `files` to the store. A line is a key, a tab and a value, and `prefix` is put before
 /// the key. With `is_escaped`, key and value are unescaped first. Every transaction is conditional on
 /// `guard`.
@@ -136,6 +163,7 @@ pub async fn put_lines(
     guard: &[Compare],
     is_escaped: bool,
 ) -> Result<(), Error> {
+    check_unique(files)?;
     let plain: fn(&str) -> Cow<'_, str> = if is_escaped { unescape } else { |text| text.into() };
     let (mut operations, mut bytes) = (vec![], 0);
     for path in files {

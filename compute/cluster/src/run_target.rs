@@ -6,14 +6,13 @@ use std::task::Poll;
 
 use clap::Args;
 use quorate_dataset::{Context, Settings};
-use quorate_filesystem::{files_in, is_in_bucket, unique_name};
+use quorate_filesystem::{Scratch, files_in, is_in_bucket, unique_name};
 use serde_json::Value;
-use tempfile::TempDir;
 
 use crate::client::{Request, print_and_remove, submit, wait};
 use crate::error::Error;
 use crate::jobs::{Job, Jobs};
-use crate::keys::{connect, put_lines};
+use crate::keys::{check_no_keys, connect, put_lines};
 use crate::progress::Progress;
 use crate::record::State;
 use crate::signals;
@@ -45,6 +44,10 @@ pub struct RunTarget {
     /// (without the prefix), a tab and a value
     #[arg(long, global = true, value_name = "PREFIX", conflicts_with = "output")]
     pub output_keys: Option<String>,
+    /// Write the result although the prefix of --output-keys has keys. Those that the result lacks stay, and
+    /// the others are replaced
+    #[arg(long, global = true, requires = "output_keys")]
+    pub merge_keys: bool,
     #[command(flatten)]
     pub store: Access,
 }
@@ -88,6 +91,9 @@ impl RunTarget {
     /// Runs a job. Its lines go to `--output`, into the store with `--output-keys`, or else to the standard
     /// output.
     pub fn run(&self, jobs: &Jobs, name: &str, parameters: Value) -> Result<(), Error> {
+        if let Some(prefix) = self.output_keys.as_ref().filter(|_| !self.merge_keys) {
+            self.check_no_keys(prefix)?;
+        }
         if self.cluster {
             return self.run_on_cluster(name, parameters, |folder, _| print_and_remove(folder));
         }
@@ -127,6 +133,11 @@ impl RunTarget {
     }
 
     #[tokio::main]
+    async fn check_no_keys(&self, prefix: &str) -> Result<(), Error> {
+        check_no_keys(&self.store.connect().await?, prefix).await
+    }
+
+    #[tokio::main]
     async fn put(&self, folder: &Path, prefix: &str, is_escaped: bool) -> Result<(), Error> {
         put_lines(&self.store.connect().await?, &files_in(folder)?, prefix, &[], is_escaped).await
     }
@@ -140,15 +151,17 @@ impl RunTarget {
 
     /// Returns the path at which the cluster will create the result. If a temporary parent folder was made
     /// for that path, it is returned too.
-    fn target(&self) -> io::Result<(PathBuf, Option<TempDir>)> {
-        const PREFIX: &str = "quorate-output-";
+    fn target(&self) -> io::Result<(PathBuf, Option<Scratch>)> {
+        const NAME: &str = "quorate-output";
         if let Some(output) = &self.output {
             return Ok((output.clone(), None));
         }
         if is_in_bucket(&self.scratch()) {
-            return Ok((self.scratch().join(format!("{PREFIX}{}", unique_name())), None));
+            return Ok((self.scratch().join(format!("{NAME}-{}", unique_name())), None));
         }
-        let parent = tempfile::Builder::new().prefix(PREFIX).tempdir_in(self.scratch())?;
+        let prefix = Scratch::prefix_of_host(NAME);
+        Scratch::remove_abandoned(&self.scratch(), &prefix);
+        let parent = Scratch::new(&self.scratch(), &prefix)?;
         Ok((parent.path().join("lines"), Some(parent)))
     }
 

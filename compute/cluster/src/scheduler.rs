@@ -56,7 +56,7 @@ pub struct Options {
 /// Waits until this scheduler is elected, and then runs jobs for as long as it leads.
 pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     let secret = options.store.secret()?;
-    options.listen.warn_if_open(&secret).await;
+    options.listen.check_protected(&options.store).await?;
     let store = options.store.connect().await?;
     let listener = options.listen.bind().await?;
     let port = listener.local_addr()?.port();

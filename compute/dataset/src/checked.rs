@@ -20,8 +20,8 @@ use datafusion::logical_expr::expr::schema_name_from_exprs;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
-    BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ReturnFieldArgs,
-    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    AggregateUDF, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ReturnFieldArgs,
+    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, WindowFunctionDefinition, expr_fn,
 };
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum::apply;
@@ -29,6 +29,7 @@ use datafusion::physical_expr_common::datum::apply;
 use crate::decimals::{exact_cast, is_inexact, median_type};
 use crate::error::Error;
 use crate::extreme::extreme;
+use crate::sum::mean_of_durations;
 
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Checked {
@@ -152,8 +153,38 @@ fn checked(expression: Expr, schema: &DFSchema) -> Transformed<Expr> {
             call.func = Arc::new(function);
             Transformed::yes(Expr::AggregateFunction(call))
         }
+        Expr::AggregateFunction(mut call) => {
+            let is_changed = check_average(&mut call.func, &mut call.params.args, schema);
+            Transformed::new_transformed(Expr::AggregateFunction(call), is_changed)
+        }
+        Expr::WindowFunction(mut call) => {
+            let is_changed = match &mut call.fun {
+                WindowFunctionDefinition::AggregateUDF(function) => {
+                    check_average(function, &mut call.params.args, schema)
+                }
+                WindowFunctionDefinition::WindowUDF(_) => false,
+            };
+            Transformed::new_transformed(Expr::WindowFunction(call), is_changed)
+        }
         other => Transformed::no(other),
     }
+}
+
+/// Keeps the sum within an `avg` from wrapping around. Returns true if the call was changed. DataFusion adds
+/// decimals in a wider type, but has none for the widest, so values that leave no room are refused.
+fn check_average(function: &mut Arc<AggregateUDF>, operands: &mut [Expr], schema: &DFSchema) -> bool {
+    /// This leaves room for 10^12 rows, and for the four digits that the result gains.
+    const MAX_DIGITS: u8 = 60;
+    let ("avg", [operand]) = (function.name(), operands) else { return false };
+    match operand.get_type(schema) {
+        Ok(DataType::Duration(_)) => *function = Arc::new(mean_of_durations()),
+        Ok(widest @ DataType::Decimal256(digits, scale)) if digits > MAX_DIGITS => {
+            let narrower = expr_fn::cast(operand.clone(), DataType::Decimal256(MAX_DIGITS, scale));
+            *operand = expr_fn::cast(narrower, widest);
+        }
+        _ => return false,
+    }
+    true
 }
 
 #[derive(Debug, Eq, Hash, PartialEq)]

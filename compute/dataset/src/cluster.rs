@@ -21,4 +21,4 @@ pub use crate::report::{Report, Reports};
 pub use crate::source::file_scan::ReadExec;
 pub use crate::source::scan_codec::{decode_scan, encode_scan};
 pub use crate::stage::Stage;
-pub use crate::sum::{is_sum, sum};
+pub use crate::sum::{is_sum, mean_of_durations, sum};

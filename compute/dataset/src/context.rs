@@ -276,7 +276,7 @@ impl Context {
     }
 
     /// Returns the warnings that were issued since the last call of [`answer`](Context::answer) began. They
-    /// concern input that was skipped or possibly misread. A local context has also written them to standard
+    /// concern input that was skipped. A local context has also written them to standard
     /// error.
     pub fn warnings(&self) -> Vec<String> {
         self.0.inputs.warnings.all()

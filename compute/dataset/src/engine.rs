@@ -17,6 +17,7 @@ use datafusion::physical_plan::displayable;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::StreamExt;
 use futures::future::{Either, select};
+use quorate_filesystem::TemporaryFolder;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
@@ -36,7 +37,6 @@ use crate::source::stores::Stores;
 use crate::spill::SpillFiles;
 use crate::stage::Threads;
 use crate::sum::sum;
-use crate::temporary::TemporaryFolder;
 use crate::warnings::Warnings;
 
 /// Planning recurses once for each nested query and chained operator, with large frames. This suffices for
@@ -142,7 +142,7 @@ impl Engine {
             config = cluster.configure(config).with_extension(Arc::new(Remote(cluster)));
         }
         let folder = temporary_folder(settings);
-        let inputs = Arc::new(Inputs::new(folder.clone(), warnings.clone()));
+        let inputs = Arc::new(Inputs::new(folder.clone(), warnings));
         config = config.with_extension(inputs.clone());
         // Allow many blocking threads: each partition of each stage occupies one, and all stages of a long
         // chain run at the same time.
@@ -165,7 +165,7 @@ impl Engine {
         let _ = session.register_expr_planner(Arc::new(Decimals));
         SessionContext::register_udaf(&session, sum());
         session.add_analyzer_rule(Arc::new(Arithmetic));
-        session.add_analyzer_rule(Arc::new(OrderedText(warnings)));
+        session.add_analyzer_rule(Arc::new(OrderedText));
         external::install(&session);
         Engine {
             runtime: runtime.ok(),

@@ -30,7 +30,7 @@
 //! | `row`, `encode`, `line`, `escape` | records as columns, and as text |
 //! | `table`, `join`, `groups` | bringing the values of a key together, in memory or by spilling to disk |
 //! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | a dataset's graph and its physical plan |
-//! | `engine`, `memory`, `spill`, `temporary` | threads, their shared memory limit, and temporary files |
+//! | `engine`, `memory`, `spill` | threads, their shared memory limit, and temporary files |
 //! | `sum`, `checked`, `decimals`, `extreme` | replacements for SQL arithmetic that DataFusion gets wrong |
 //! | `optimizer` | the order of a query's joins, and their algorithms |
 //! | [`cluster`], `remote`, `job`, `attempt`, `report`, `stored` | support for running on a cluster |
@@ -78,7 +78,6 @@ mod stored;
 mod streaming;
 mod sum;
 mod table;
-mod temporary;
 mod warnings;
 
 pub use datafusion;

@@ -80,7 +80,7 @@ impl Partial {
         filesystem::check_free(folder)?;
         // Cut the unique name to 16 characters, to leave room for the output's name in a 255-byte file name.
         let path = filesystem::hidden_beside(folder, &format!("partial-{:.16}", filesystem::unique_name()))?;
-        filesystem::create_folder(&path)?;
+        filesystem::create_private_folder(&path)?;
         Ok(Partial { path, is_kept: false })
     }
 }

@@ -14,10 +14,9 @@ use bytes::Bytes;
 use datafusion::error::Result;
 use datafusion::execution::{SpillFile, SpillWriter, TempFileFactory};
 use futures::{Stream, StreamExt, TryStreamExt};
+use quorate_filesystem::{Temporary, TemporaryFolder};
 use tempfile::{NamedTempFile, TempPath};
 use tokio_util::io::ReaderStream;
-
-use crate::temporary::{Temporary, TemporaryFolder};
 
 const READ_BYTES: usize = 128 << 10;
 

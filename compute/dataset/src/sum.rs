@@ -8,6 +8,8 @@
 
 mod decimal;
 mod groups;
+mod mean;
+mod narrow;
 
 use std::sync::Arc;
 
@@ -31,6 +33,7 @@ use hashbrown::HashMap;
 
 use self::decimal::{Total, Totals};
 use self::groups::Groups;
+pub use self::mean::mean_of_durations;
 use crate::error::Error;
 
 /// The 128-bit type in which `sum` adds integers.
@@ -90,17 +93,15 @@ impl AggregateUDFImpl for Sum {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        if is_decimal(&args) {
-            return Ok(Box::new(Total::new(Whole::new(&args))));
-        }
-        if !is_checked(args.return_type()) {
-            return self.0.accumulator(args);
-        }
         let result = Whole::new(&args);
-        if !args.is_distinct {
-            return Ok(Box::new(Exact { sum: 0, count: 0, result }));
+        match result.accumulator() {
+            None => self.0.accumulator(args),
+            Some(sum) if !args.is_distinct => Ok(sum),
+            Some(_) => {
+                let args = if is_checked(&result.data_type) { wide_args(args) } else { args };
+                Ok(Box::new(Distinct { inner: self.0.accumulator(args)?, result }))
+            }
         }
-        Ok(Box::new(Distinct { inner: self.0.accumulator(wide_args(args))?, result }))
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
@@ -109,13 +110,13 @@ impl AggregateUDFImpl for Sum {
                 let sum = Exact { sum: 0, count: 0, result: Whole::new(&args) };
                 Ok(Box::new(SlidingDistinct { counts: HashMap::default(), sum }))
             }
-            (data_type, false) if is_checked(data_type) || is_decimal(&args) => self.accumulator(args),
+            (_, false) if let Some(sum) = Whole::new(&args).accumulator() => Ok(sum),
             _ => self.0.create_sliding_accumulator(args),
         }
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        self.0.groups_accumulator_supported(args)
+        narrow::accumulator(Whole::new(&args)).is_none() && self.0.groups_accumulator_supported(args)
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
@@ -170,7 +171,7 @@ fn wide_args(args: AccumulatorArgs) -> AccumulatorArgs {
 }
 
 /// The result type of a sum, and the sum's name for error messages.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Whole {
     data_type: DataType,
     name: String,
@@ -179,6 +180,16 @@ struct Whole {
 impl Whole {
     fn new(args: &AccumulatorArgs) -> Self {
         Whole { data_type: args.return_type().clone(), name: args.name.to_owned() }
+    }
+
+    /// Returns an accumulator of all values, or `None` for a type that cannot wrap around.
+    fn accumulator(&self) -> Option<Box<dyn Accumulator>> {
+        let result = self.clone();
+        match &self.data_type {
+            DataType::Decimal128(..) => Some(Box::new(Total::new(result))),
+            data_type if is_checked(data_type) => Some(Box::new(Exact { sum: 0, count: 0, result })),
+            _ => narrow::accumulator(result),
+        }
     }
 
     /// Casts the values to `WIDE`, the 128-bit type in which they are added.
@@ -294,7 +305,7 @@ impl Accumulator for Exact {
     }
 }
 
-/// The sum of distinct values.
+/// The sum of distinct values. DataFusion's accumulator only collects them.
 #[derive(Debug)]
 struct Distinct {
     inner: Box<dyn Accumulator>,
@@ -303,12 +314,21 @@ struct Distinct {
 
 impl Accumulator for Distinct {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.inner.update_batch(&self.result.widen(values)?)
+        match is_checked(&self.result.data_type) {
+            true => self.inner.update_batch(&self.result.widen(values)?),
+            false => self.inner.update_batch(values),
+        }
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        let sum = self.inner.evaluate()?.to_array()?;
-        ScalarValue::try_from_array(&self.result.narrow(sum.as_primitive())?, 0)
+        let (Some(mut sum), [ScalarValue::List(values)]) =
+            (self.result.accumulator(), &self.inner.state()?[..])
+        else {
+            return Err(DataFusionError::Internal("the distinct values of a sum are not a list".into()));
+        };
+        // Each distinct value counts as a partial sum, whose type it has.
+        sum.merge_batch(&[values.value(0)])?;
+        sum.evaluate()
     }
 
     fn size(&self) -> usize {

@@ -1,9 +1,10 @@
-//! The warnings that accompany a result: input that was skipped, or that may have been misread.
+//! The warnings that accompany a result: input that was skipped because it holds no rows. What may have
+//! been misread is an error instead.
 
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
-use quorate_reader::{ColumnLayout, Layout};
+use quorate_reader::Layout;
 
 /// The maximum number of files that a warning names. The command `schema` lists all of them.
 const NAMED_FILES: usize = 5;
@@ -56,11 +57,6 @@ impl Warnings {
                 "there are {more} more warnings about files, which `quorate-compute schema` shows"
             ));
         }
-    }
-
-    /// Warns of the columns whose values a double cannot hold.
-    pub fn add_rounded<'a>(&self, columns: impl IntoIterator<Item = &'a ColumnLayout>) {
-        columns.into_iter().filter_map(ColumnLayout::rounding_warning).for_each(|text| self.add(text));
     }
 
     pub fn all(&self) -> Vec<String> {

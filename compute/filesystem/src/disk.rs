@@ -1,9 +1,10 @@
 //! The backend for a disk: it finds the files that match a pattern, and moves finished outputs into place.
 
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use glob::{Pattern, glob_with};
 
@@ -14,39 +15,75 @@ use crate::names::{COMPLETE, exists_already, is_hidden, match_options};
 pub fn matching(pattern: &str) -> io::Result<Matches> {
     let mut found = Matches::default();
     let literal = Path::new(pattern).exists().then(|| Pattern::escape(pattern));
-    for path in glob_with(literal.as_deref().unwrap_or(pattern), match_options()).map_err(io::Error::other)? {
-        let path = path.map_err(io::Error::other)?;
-        if path.is_dir() {
-            add_folder(&mut found, &path, 0)?;
+    let paths =
+        glob_with(literal.as_deref().unwrap_or(pattern), match_options()).map_err(io::Error::other)?;
+    let mut paths: Vec<PathBuf> = paths.collect::<Result<_, _>>().map_err(io::Error::other)?;
+    // A link such as `latest`, which points to a sibling folder, must not add the same files twice.
+    paths.sort_by_cached_key(|path| path.ancestors().filter(|part| part.is_symlink()).count());
+    let mut walk = Walk::default();
+    let mut seen = HashSet::new();
+    for path in paths {
+        let is_folder = path.is_dir();
+        let place = match path.file_name() {
+            Some(name) if !is_folder => parent(&path).canonicalize()?.join(name),
+            _ => path.canonicalize()?,
+        };
+        if !seen.insert(place) {
+            found.skipped.push(path);
+        } else if is_folder {
+            walk.add_folder(&mut found, &path, 0)?;
         } else {
             found.files.push(Match { path, depth: 0 });
         }
     }
+    if let Some(link) = walk.links.iter().find(|link| !walk.has_seen(link)) {
+        let remedy = "name the files with a pattern, whose wildcards follow links";
+        return Err(io::Error::other(format!("{} is a link out of its folder: {remedy}", link.display())));
+    }
+    found.skipped.extend(walk.links);
     Ok(found)
 }
 
-/// Adds the files of a folder, recursively. Links to folders are not followed: a link such as `latest`, which
-/// points to a sibling folder, would add the same files twice.
-fn add_folder(found: &mut Matches, folder: &Path, depth: usize) -> io::Result<()> {
-    let entries = match folder.read_dir() {
-        Err(error) if error.kind() == ErrorKind::PermissionDenied && depth > 0 => {
-            found.skipped.push(folder.to_owned());
-            return Ok(());
-        }
-        entries => entries?,
-    };
-    for entry in entries {
-        let entry = entry?;
-        let (path, is_visible) = (entry.path(), !is_hidden(entry.file_name().as_encoded_bytes()));
-        if is_visible && entry.file_type()?.is_dir() {
-            add_folder(found, &path, depth + 1)?;
-        } else if is_visible && path.is_file() {
-            found.files.push(Match { path, depth });
-        } else {
-            found.skipped.push(path);
-        }
+#[derive(Default)]
+struct Walk {
+    /// The canonical paths of the folders that were read.
+    folders: HashSet<PathBuf>,
+    /// The links in these folders that lead to no file. They are not followed.
+    links: Vec<PathBuf>,
+}
+
+impl Walk {
+    fn has_seen(&self, folder: &Path) -> bool {
+        folder.canonicalize().is_ok_and(|folder| self.folders.contains(&folder))
     }
-    Ok(())
+
+    /// Adds the files of a folder, recursively.
+    fn add_folder(&mut self, found: &mut Matches, folder: &Path, depth: usize) -> io::Result<()> {
+        let entries = match folder.read_dir() {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied && folder.ends_with("lost+found") => {
+                found.skipped.push(folder.to_owned());
+                return Ok(());
+            }
+            Err(error) if depth > 0 => {
+                return Err(io::Error::other(format!("{}: {error}", folder.display())));
+            }
+            entries => entries?,
+        };
+        self.folders.insert(folder.canonicalize()?);
+        for entry in entries {
+            let entry = entry?;
+            let path = entry.path();
+            let kind = entry.file_type()?;
+            match () {
+                () if is_hidden(entry.file_name().as_encoded_bytes()) => found.skipped.push(path),
+                () if kind.is_dir() => self.add_folder(found, &path, depth + 1)?,
+                () if path.is_file() => found.files.push(Match { path, depth }),
+                () if kind.is_symlink() => self.links.push(path),
+                () => found.skipped.push(path),
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Gives a file the name of the output, by creating a hard link. Unlike a rename, a link fails if another
@@ -67,7 +104,7 @@ pub fn publish_file(file: &Path, output: &Path) -> io::Result<()> {
     File::open(parent(output))?.sync_all()
 }
 
-fn parent(path: &Path) -> &Path {
+pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
@@ -95,6 +132,7 @@ fn publish_with(
     fs::create_dir_all(&complete)?;
     for (from, to) in names {
         let to = complete.join(to);
+        fs::create_dir_all(self::parent(&to))?;
         match fs::rename(partial.join(from), &to) {
             // An earlier or concurrent attempt has renamed the file already.
             Err(error) if error.kind() == ErrorKind::NotFound && to.exists() => {}

@@ -3,13 +3,13 @@
 use std::fs::{self, Permissions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tempfile::{Builder, NamedTempFile};
 
-use crate::names::unique_name;
+use crate::names::{changed, unique_name};
 use crate::s3::{Download, Location, Upload};
 
 /// A file that is being read.
@@ -22,14 +22,51 @@ impl File {
 
     /// Opens a byte range of a file. The range may extend beyond the file's end.
     pub fn open_range(path: &Path, range: Range<u64>) -> io::Result<Self> {
+        Self::open_version(path, range, None)
+    }
+
+    /// Like [`open_range`](File::open_range). With a `version`, which [`size_and_version`] has returned,
+    /// opening or reading fails instead of returning bytes of any other version.
+    pub fn open_version(path: &Path, range: Range<u64>, version: Option<&str>) -> io::Result<Self> {
         if let Some(location) = Location::of(path)? {
-            return Ok(File(Box::new(Download::open(location, range)?)));
+            return Ok(File(Box::new(Download::open(location, range, version)?)));
         }
         let mut file = fs::File::open(path)?;
         if range.start > 0 {
             file.seek(SeekFrom::Start(range.start))?;
         }
+        let file = Unchanged { file, version: version.map(str::to_owned) };
         Ok(File(Box::new(file.take(range.end.saturating_sub(range.start)))))
+    }
+}
+
+/// Returns the size of a file in bytes, and a text that changes when the file does. That is the ETag of an
+/// object, and on a disk the size with the time of modification. An inode's number is not part of it, since
+/// machines that share a file system may disagree on that.
+pub fn size_and_version(path: &Path) -> io::Result<(u64, String)> {
+    match Location::of(path)? {
+        Some(location) => location.head().map(|object| (object.size, Download::version(&object))),
+        None => path.metadata().map(|file| (file.len(), version_on_disk(&file))),
+    }
+}
+
+fn version_on_disk(file: &fs::Metadata) -> String {
+    format!("{} {}.{:09}", file.len(), file.mtime(), file.mtime_nsec())
+}
+
+/// A file on a disk that is checked after each read, because it can be written in place while it is open.
+struct Unchanged {
+    file: fs::File,
+    version: Option<String>,
+}
+
+impl Read for Unchanged {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let length = self.file.read(out)?;
+        match &self.version {
+            Some(version) if *version != version_on_disk(&self.file.metadata()?) => Err(changed()),
+            _ => Ok(length),
+        }
     }
 }
 

@@ -11,7 +11,8 @@
 //! | `blocking` | blocking calls, on one file or on many concurrently |
 //! | `disk` | matching patterns and publishing finished outputs, on a disk |
 //! | `s3` | the same in a bucket, and the S3 requests for it |
-//! | `scratch` | temporary folders on a disk, and the removal of those that killed processes have left |
+//! | `scratch`, `temporary` | temporary folders on a disk, and the removal of those that killed processes have left |
+//! | `staged` | outputs that a library writes, and that may replace a file or add to a folder |
 
 mod blocking;
 mod disk;
@@ -20,20 +21,28 @@ mod matches;
 mod names;
 mod s3;
 mod scratch;
+mod staged;
+mod temporary;
 
-use std::fs;
+use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 pub use blocking::concurrently;
-pub use file::{File, NewFile, Purpose};
+pub use file::{File, NewFile, Purpose, size_and_version};
 pub use matches::{Match, Matches, below};
 pub use names::unique_name;
 pub use s3::{is_in_bucket, store};
 pub use scratch::Scratch;
+pub use staged::Staged;
+pub use temporary::{Temporary, TemporaryFolder};
 
 use crate::names::{exists_already, is_hidden};
 use crate::s3::Location;
+
+/// The mode of a folder that only its owner can open.
+const PRIVATE: u32 = 0o700;
 
 /// Returns the files that match a pattern. A matching folder stands for all files in it, to any depth. Within
 /// such a folder, names that begin with `.` or `_` are skipped, because they mark incomplete outputs and the
@@ -111,21 +120,34 @@ pub fn size(path: &Path) -> io::Result<u64> {
     }
 }
 
-/// Writes a small file atomically, replacing any file of that name.
+/// Writes a small private file atomically, replacing any file of that name.
 pub fn write(folder: &Path, name: &str, bytes: Vec<u8>) -> io::Result<()> {
     if let Some(folder) = Location::of(folder)? {
         return folder.join(name)?.put(bytes);
     }
-    fs::create_dir_all(folder)?;
+    DirBuilder::new().recursive(true).mode(PRIVATE).create(folder)?;
     let mut file = tempfile::NamedTempFile::new_in(folder)?;
     file.write_all(&bytes)?;
     file.persist(folder.join(name))?;
     Ok(())
 }
 
-/// Creates a folder and its parents. Does nothing in a bucket, where folders need not be created.
-pub fn create_folder(folder: &Path) -> io::Result<()> {
-    if is_in_bucket(folder) { Ok(()) } else { fs::create_dir_all(folder) }
+/// Creates a folder that only its owner can open, and ordinary folders as its parents. Does nothing in a
+/// bucket, where folders need not be created.
+///
+/// # Errors
+/// Fails if another user has made the folder first, or a link in its place.
+pub fn create_private_folder(folder: &Path) -> io::Result<()> {
+    if is_in_bucket(folder) {
+        return Ok(());
+    }
+    folder.parent().map_or(Ok(()), fs::create_dir_all)?;
+    match DirBuilder::new().mode(PRIVATE).create(folder) {
+        Err(_) if folder.symlink_metadata().is_ok_and(|found| found.is_dir()) => {
+            fs::set_permissions(folder, Permissions::from_mode(PRIVATE))
+        }
+        created => created,
+    }
 }
 
 /// Removes a folder with all that is in it, if it exists.

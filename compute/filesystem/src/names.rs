@@ -48,3 +48,7 @@ pub fn unique_name() -> String {
 pub fn exists_already() -> io::Error {
     io::Error::new(ErrorKind::AlreadyExists, "it exists already")
 }
+
+pub fn changed() -> io::Error {
+    io::Error::other("it was changed while it was read. Try again, or read a copy")
+}

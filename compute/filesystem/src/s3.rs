@@ -22,5 +22,5 @@ mod upload;
 pub use download::Download;
 pub use location::{Location, is_in_bucket, store};
 pub use pattern::matching;
-pub use publish::{publish, publish_file};
+pub use publish::{copy, publish, publish_file};
 pub use upload::Upload;

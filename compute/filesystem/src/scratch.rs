@@ -24,9 +24,16 @@ pub struct Scratch {
 }
 
 impl Scratch {
+    /// Returns a prefix with this host's name, for a parent that several hosts may share. Some shared file
+    /// systems do not show a lock to other hosts, which would take the folder for abandoned.
+    pub fn prefix_of_host(name: &str) -> String {
+        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        format!("{name}-{}+", host.trim().replace('/', "-"))
+    }
+
     /// Creates a folder in `parent` whose name begins with `prefix`.
     pub fn new(parent: &Path, prefix: &str) -> io::Result<Self> {
-        let private = Permissions::from_mode(0o700);
+        let private = Permissions::from_mode(crate::PRIVATE);
         let folder = Builder::new().prefix(prefix).permissions(private).tempdir_in(parent)?;
         // Lock the file first, and only then give it its final name. Another process that found an unlocked
         // lock file would take the folder for abandoned, and remove it. On a file system without locks the

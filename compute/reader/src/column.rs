@@ -15,9 +15,11 @@ use crate::date::{DateOrders, Dates, date};
 use crate::declared;
 use crate::inferred_type::{InferredType, is_boolean};
 use crate::json::{Token, items, members};
+use crate::layout::ColumnLayout;
 use crate::number::{self, NumberType};
 use crate::options::Notation;
-use crate::time::{self, TimestampShape};
+use crate::time::{self, TimeForm, TimestampShape};
+use crate::versions::Versions;
 
 enum Builder {
     /// The builder for a column in which no value was seen.
@@ -41,9 +43,8 @@ enum Builder {
     Microseconds(TimestampMicrosecondBuilder, TimestampShape),
     Nanoseconds(TimestampNanosecondBuilder, TimestampShape),
     Text(StringBuilder),
-    /// Times in JSON strings, kept as text. The column refuses a time whose zone differs from the zone of the
-    /// `TimestampShape`.
-    QuotedTime(StringBuilder, TimestampShape),
+    /// Times in JSON strings, kept as text. The column refuses a text of any other form.
+    QuotedTime(StringBuilder, TimeForm),
     /// Values of a declared type, collected as text and cast by Arrow in `finish`.
     Given(StringBuilder, DataType),
     List {
@@ -62,9 +63,24 @@ pub struct Column {
     notation: Notation,
     /// Whether the user chose the type. If so, lossy parses such as reading `007` as 7 are accepted.
     is_chosen: bool,
+    /// If set, the column refuses text that does not have this many digits.
+    width: Option<usize>,
+    /// If set, the column refuses a number that adds to this evidence.
+    versions: Option<Versions>,
 }
 
 impl Column {
+    /// Returns a builder that refuses each value which would have changed the column's layout.
+    pub fn of(layout: &ColumnLayout, notation: Notation) -> Self {
+        let column = Column::new(&layout.seen, notation, layout.witness.is_none());
+        let is_decimal = matches!(column.builder, Builder::Decimal { .. });
+        let versions = match layout.seen {
+            InferredType::Number(shape) => Some(shape.versions).filter(|it| it.can_become_likely(is_decimal)),
+            _ => None,
+        };
+        Column { width: layout.width, versions, ..column }
+    }
+
     pub fn new(seen: &InferredType, notation: Notation, is_chosen: bool) -> Self {
         let builder = match seen {
             InferredType::Nothing => Builder::Nothing(StringBuilder::new()),
@@ -86,8 +102,8 @@ impl Column {
                 None => Builder::AmbiguousDate(StringBuilder::new()),
             },
             InferredType::Given(given) => Builder::Given(StringBuilder::new(), given.0.clone()),
-            InferredType::QuotedTime(clock) if !clock.has_offsets => {
-                Builder::QuotedTime(StringBuilder::new(), *clock)
+            InferredType::QuotedTime(clock) if let Some(form) = clock.form => {
+                Builder::QuotedTime(StringBuilder::new(), form)
             }
             InferredType::Time(clock) | InferredType::QuotedTime(clock) if clock.has_nanoseconds() => {
                 Builder::Nanoseconds(
@@ -113,7 +129,7 @@ impl Column {
                 Builder::Object { fields, are_valid: NullBufferBuilder::new(0) }
             }
         };
-        Column { builder, notation, is_chosen }
+        Column { builder, notation, is_chosen, width: None, versions: None }
     }
 
     pub fn push_null(&mut self) {
@@ -156,6 +172,7 @@ impl Column {
             return true;
         }
         match &mut self.builder {
+            Builder::Text(_) if !has_width(text, self.width) => return false,
             Builder::Text(values) => values.append_value(text),
             Builder::Given(values, data_type) if data_type.is_string() => values.append_value(text),
             _ => return self.push_typed(text.trim_matches(' ')),
@@ -183,15 +200,14 @@ impl Column {
 
     /// Appends a value if it fits the column's type, and returns whether it did.
     fn append(&mut self, text: &str) -> bool {
+        if self.versions.is_some_and(|versions| versions.is_extended_by(text)) {
+            return false;
+        }
         let is_chosen = self.is_chosen;
         match &mut self.builder {
             Builder::Nothing(_) | Builder::List { .. } | Builder::Object { .. } => return false,
             Builder::Text(values) => values.append_value(text),
-            Builder::QuotedTime(_, of)
-                if time::time(text).is_some_and(|(_, clock)| clock.zone != of.zone) =>
-            {
-                return false;
-            }
+            Builder::QuotedTime(_, form) if TimeForm::of(text) != Some(*form) => return false,
             Builder::QuotedTime(values, _) => values.append_value(text),
             Builder::Given(values, data_type) => {
                 let value = declared::for_cast(text, data_type, self.notation);
@@ -244,8 +260,13 @@ impl Column {
             return true;
         }
         match (&mut self.builder, token) {
-            (Builder::Text(values), Token::Text(text)) => values.append_value(text),
-            (Builder::Text(values), _) => values.append_value(json),
+            (Builder::Text(values), token) => {
+                let text = if let Token::Text(text) = &token { &**text } else { json };
+                values.append_value(text);
+                if !has_width(text, self.width) {
+                    return false;
+                }
+            }
             (
                 Builder::QuotedTime(..) | Builder::Microseconds(..) | Builder::Nanoseconds(..),
                 Token::Text(text),
@@ -329,4 +350,12 @@ impl Column {
             }
         })
     }
+}
+
+#[inline]
+fn has_width(text: &str, width: Option<usize>) -> bool {
+    width.is_none_or(|width| {
+        text.len() == width && text.bytes().all(|byte| byte.is_ascii_digit())
+            || text.trim_matches(' ').is_empty()
+    })
 }

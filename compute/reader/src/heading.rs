@@ -1,7 +1,7 @@
 //! The lines above the rows of a CSV file: titles, comments and the header.
 //!
 //! A line is skipped only if it is clearly not a row, and the user then gets a warning. A file is refused if
-//! it is unclear whether a line is a title or the header.
+//! it is unclear whether a line is a title, the header or a row.
 
 use crate::declared::by_name;
 use crate::inferred_type::InferredType;
@@ -45,11 +45,13 @@ pub struct Heading {
     /// Whether the header begins with `# `, as NumPy writes it.
     pub is_commented: bool,
     pub warnings: Vec<String>,
+    /// Why the guess at the header may be wrong.
+    pub doubts: Vec<String>,
     /// If the first lines may be a title, this is the option that would skip them. An error about the number
     /// of fields suggests this option.
     pub hint: Option<String>,
     /// A line that could be either a title or the header: its number, and the error message for it.
-    pub doubt: Option<(u64, String)>,
+    pub error: Option<(u64, String)>,
 }
 
 /// The records in the sample of a CSV file.
@@ -85,30 +87,35 @@ impl Lines<'_> {
                 next.line
             ));
         }
-        if options.has_header.is_none()
-            && let Some(doubt) = self.doubt_of_header(&heading, options)
-        {
-            heading.warnings.push(doubt);
-        }
-        if heading.is_commented {
-            let line = self.records[heading.title].line;
-            heading.warnings.push(format!(
-                "line {line} is taken for the header. If it is a comment, use the option comment=#"
-            ));
+        if options.has_header.is_none() {
+            heading.doubts = Vec::from_iter(self.doubt_of_header(&heading, options));
         }
         heading
     }
 
-    /// Returns a warning if the first line was taken for a header but may be data, or was taken for data but
+    /// Returns a message if the first line was taken for a header but may be data, or was taken for data but
     /// may be a header.
     fn doubt_of_header(&self, heading: &Heading, options: &Options) -> Option<String> {
-        let Record { line, values, .. } = self.records.get(heading.title)?;
-        if heading.has_header {
-            let is_known = options.columns.is_empty()
-                || values.iter().any(|name| by_name(&options.columns, name).is_some());
-            return (!is_known && !self.is_surely_header(heading.title)).then(|| {
-                format!("line {line} has none of the declared names, but is taken for the header. The option header decides that")
+        let [Record { line, values, .. }, rows @ ..] = self.records.get(heading.title..)? else {
+            return None;
+        };
+        if heading.is_commented {
+            return self.has_names(heading.title + 1).then(|| {
+                format!("line {line} may be the header or a comment. The option header=yes or comment=# decides that")
             });
+        }
+        if heading.has_header {
+            let is_declared = values.iter().any(|name| by_name(&options.columns, name).is_some());
+            let repeats =
+                |row: &&Record| values.iter().zip(&row.values).any(|(a, b)| a == b && !a.is_empty());
+            let cause = match () {
+                () if is_declared || self.is_surely_header(heading.title) => return None,
+                () if !options.columns.is_empty() => "has none of the declared names".to_owned(),
+                () => format!("has a value in common with line {}", rows.iter().find(repeats)?.line),
+            };
+            return Some(format!(
+                "line {line} {cause}, so it may be a row or the header. The option header decides that"
+            ));
         }
         // Whether a value could name a column: text, a year, or the column's position, which pandas writes as
         // the name of an unnamed column.
@@ -118,9 +125,7 @@ impl Lines<'_> {
                     .parse()
                     .is_ok_and(|number: usize| at > 0 && (number == at - 1 || (1900..2100).contains(&number)))
         };
-        let doubt = format!(
-            "line {line} is taken for a row, although it may be the header. The option header decides that"
-        );
+        let doubt = format!("line {line} may be a row or the header. The option header decides that");
         values.iter().enumerate().all(is_name).then_some(doubt)
     }
 
@@ -144,7 +149,7 @@ impl Lines<'_> {
                 let cause = format!(
                     "this may be a title or the header: the option skip={as_title} leaves it out, and skip={as_header} keeps it"
                 );
-                heading.doubt = Some((line, cause));
+                heading.error = Some((line, cause));
             }
         } else {
             let lines = self.records[self.first].line - 1;

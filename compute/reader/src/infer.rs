@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use quorate_filesystem::concurrently;
+use quorate_filesystem::{concurrently, size_and_version};
 
 use crate::column::Column;
 use crate::dialect::{self, SniffedCsv, has_width, unnamed};
+use crate::heading::Heading;
 use crate::inferred_type::InferredType;
 use crate::json::{self, Arrangement, Brackets, Next};
 use crate::layout::{Error, FileLayout, Form, Layout, Witness, quoted};
@@ -45,9 +46,10 @@ const SPOT_BYTES: u64 = 32 << 10;
 /// # Errors
 /// Fails if a file cannot be read or parsed. The error names the file, the line and the cause.
 pub fn infer(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) -> Result<Layout, Error> {
-    if format == Format::Json && options.notation != Notation::default() {
-        // JSON has only one way to write numbers, so the notation is ignored.
-        return infer(paths, format, &Options { notation: Notation::default(), ..options.clone() }, depth);
+    if format == Format::Json && options.notation.has_decimal_comma {
+        // JSON has only one way to write numbers.
+        let notation = Notation { has_decimal_comma: false, ..options.notation };
+        return infer(paths, format, &Options { notation, ..options.clone() }, depth);
     }
     let schemas = match infer_files(paths, format, options, depth) {
         Err(_) if depth == Depth::Sample => return infer(paths, format, options, Depth::All),
@@ -76,10 +78,7 @@ fn infer_files(
 ) -> Result<Vec<FileSchema>, Error> {
     if format == Format::Parquet {
         // Reading Parquet footers is bound by I/O, so concurrency is not limited to the number of processors.
-        return concurrently(paths, |path| {
-            let bytes = quorate_filesystem::size(path).map_err(|error| Error::new(path, None, error))?;
-            parquet::decoding(path, || parquet::infer(path, bytes, options, depth))
-        });
+        return concurrently(paths, |path| parquet::decoding(path, || parquet::infer(path, options, depth)));
     }
     let sample = (SAMPLE_BYTES / paths.len().max(1) as u64).clamp(*FILE_BYTES.start(), *FILE_BYTES.end());
     let (next, schemas) = (AtomicUsize::new(0), Mutex::new(vec![]));
@@ -113,23 +112,22 @@ impl Sniffer<'_> {
 
     fn infer(&self, format: Format) -> Result<FileSchema, Error> {
         let failed = |error: io::Error| self.error(None, error);
-        let bytes = quorate_filesystem::size(self.path).map_err(failed)?;
+        let found = size_and_version(self.path).map_err(failed)?;
         let coding = FileEncoding::detect(self.path, self.options.encoding.as_deref()).map_err(failed)?;
+        let mut file = FileLayout::new(self.path, found, coding, Form::Lines);
         if format == Format::Text {
             if self.depth == Depth::All {
-                self.lines(coding.open(self.path).map_err(failed)?)?;
+                self.lines(file.open().map_err(failed)?)?;
             }
             let mut columns = Columns::default();
             let at = columns.position("line");
             columns.all[at].seen = InferredType::Text;
-            let file = FileLayout::new(self.path, bytes, coding, Form::Lines);
             return Ok(FileSchema { file, columns, nameless: None });
         }
         let mut head = vec![];
-        let text = coding.open(self.path).map_err(failed)?;
+        let text = file.open().map_err(failed)?;
         text.take(self.sample).read_to_end(&mut head).map_err(failed)?;
         let is_last = (head.len() as u64) < self.sample;
-        let mut file = FileLayout::new(self.path, bytes, coding, Form::Json(Arrangement::Lines));
         if format == Format::Json {
             file.form = Form::Json(arrangement(&head, is_last));
             return self.json(file, &head, is_last);
@@ -174,7 +172,7 @@ impl Sniffer<'_> {
         head: &[u8],
         is_last: bool,
     ) -> Result<FileSchema, Error> {
-        if let Some((line, cause)) = &found.heading.doubt {
+        if let Some((line, cause)) = &found.heading.error {
             return Err(self.error(*line, cause));
         }
         let mut rows = Rows::default();
@@ -184,7 +182,7 @@ impl Sniffer<'_> {
         }
         let mut cuts = None;
         if self.depth == Depth::All {
-            let mut text = file.coding.open(self.path).map_err(|error| self.error(None, error))?;
+            let mut text = file.open().map_err(|error| self.error(None, error))?;
             let skipped = io::copy(&mut text.by_ref().take(found.start as u64), &mut io::sink());
             skipped.map_err(|error| self.error(None, error))?;
             let places = self.records(Buffer::new(text), found, Some(found.line), &mut rows, true)?;
@@ -203,17 +201,10 @@ impl Sniffer<'_> {
             start: found.start as u64,
             columns: vec![],
         };
-        let mut warnings = found.heading.warnings.clone();
-        if rows.has_empty && !self.options.keeps_empty_rows {
-            let first =
-                rows.first_empty.map(|line| format!(", the first in line {line}")).unwrap_or_default();
-            warnings.push(format!(
-                "rows without any value are left out{first}. The option empty-rows=keep keeps them"
-            ));
-        }
-        warnings.extend(rows.totals.warning(is_last || self.depth == Depth::All));
+        let Heading { warnings, doubts, .. } = found.heading.clone();
+        let mut file = FileLayout { form, cuts, warnings, doubts, ..file.clone() };
+        rows.conclude(&mut file, self.options, is_last || self.depth == Depth::All);
         let nameless = found.names.is_none().then_some(found.width).filter(|width| *width > 0);
-        let file = FileLayout { form, cuts, warnings, has_empty_rows: rows.has_empty, ..file.clone() };
         Ok(FileSchema { file, columns: rows.columns, nameless })
     }
 
@@ -222,7 +213,7 @@ impl Sniffer<'_> {
     fn spots(&self, file: &FileLayout, found: &SniffedCsv, rows: &mut Rows) -> io::Result<()> {
         for spot in 1..=SPOTS {
             let (from, mut text) = (file.bytes / (SPOTS + 1) * spot, vec![]);
-            file.coding.open_part(self.path, from, from + SPOT_BYTES)?.read_to_end(&mut text)?;
+            file.open_part(from, from + SPOT_BYTES)?.read_to_end(&mut text)?;
             let begin = memchr::memchr(b'\n', &text).map_or(text.len(), |end| end + 1);
             if from >= found.start as u64 && memchr::memchr(found.dialect.quote, &text).is_none() {
                 // Ignore errors in this sample: a reader will report them when it gets there.
@@ -294,9 +285,7 @@ impl Sniffer<'_> {
                     }
                 }
                 let label = totals::label(fields.iter(record));
-                if self.depth == Depth::Sample && totals::is_label(label) {
-                    return Err(self.error(line, totals::UNCHECKED));
-                }
+                rows.has_row_below_empty |= rows.has_empty && line.is_some();
                 if let Some(line) = line {
                     rows.totals.end_row(line, label, fields.get(record, 0) != Some(""));
                 }
@@ -328,18 +317,19 @@ impl Sniffer<'_> {
         let rows = if self.depth == Depth::Sample {
             self.objects(Buffer::new(head), arrangement, is_last)?
         } else {
-            let text = || file.coding.open(self.path).map_err(|error| self.error(None, error));
+            let text = || file.open().map_err(|error| self.error(None, error));
             match self.objects(Buffer::new(text()?), arrangement, true) {
                 // The file seemed to have one object per line, but a later object may span several lines. Try
                 // again without that assumption.
                 Err(error) if arrangement == Arrangement::Lines => {
+                    let rows = self.objects(Buffer::new(text()?), Arrangement::Values, true);
                     file.form = Form::Json(Arrangement::Values);
-                    self.objects(Buffer::new(text()?), Arrangement::Values, true).map_err(|_| error)?
+                    rows.map_err(|_| error)?
                 }
                 rows => rows?,
             }
         };
-        file.warnings.extend(rows.totals.warning(is_last || self.depth == Depth::All));
+        rows.conclude(&mut file, self.options, is_last || self.depth == Depth::All);
         Ok(FileSchema { file, columns: rows.columns, nameless: None })
     }
 
@@ -387,11 +377,7 @@ impl Sniffer<'_> {
                 }
             }
             let label = totals::json_label(&members);
-            if self.depth == Depth::Sample && totals::is_label(&label) {
-                return Err(self.error(line, totals::UNCHECKED));
-            }
-            let is_labelled = !matches!(members.first(), Some((_, "null" | "\"\"")));
-            rows.totals.end_row(line, &label, is_labelled);
+            rows.totals.end_row(line, &label, totals::has_first_value(&members));
             line += lines(object.as_bytes());
             text.consume(to);
         }
@@ -405,7 +391,32 @@ struct Rows {
     /// Whether there is a row in which all fields are empty.
     has_empty: bool,
     first_empty: Option<u64>,
+    has_row_below_empty: bool,
     totals: Totals,
+}
+
+impl Rows {
+    /// Adds the findings about totals and empty rows to a file. `is_whole` means that all rows were examined.
+    fn conclude(&self, file: &mut FileLayout, options: &Options, is_whole: bool) {
+        if !options.keeps_totals {
+            self.totals.conclude(file, is_whole);
+        }
+        let is_decided = options.keeps_empty_rows || options.skips_empty_rows;
+        // Only the whole file shows that no row follows. Otherwise a reader stops at the first empty row.
+        file.has_empty_rows = is_decided || self.has_empty && is_whole;
+        let first = self.first_empty.map(|line| format!(", the first in line {line}")).unwrap_or_default();
+        match () {
+            () if is_decided => {}
+            () if self.has_row_below_empty => file.doubts.push(format!(
+                "there are rows without any value{first}. The option empty-rows=skip leaves them out, and \
+                 empty-rows=keep reads them as nulls"
+            )),
+            () if file.has_empty_rows => file.warnings.push(format!(
+                "rows without any value are left out{first}. The option empty-rows=keep keeps them"
+            )),
+            () => {}
+        }
+    }
 }
 
 /// A type that the user chose for a column.

@@ -5,7 +5,7 @@
 //! merging it leaves the type unchanged. If all values fit the type that was inferred from a sample, then
 //! inference from all values would give the same type.
 
-use arrow::datatypes::{DataType, Field, TimeUnit};
+use arrow::datatypes::{DataType, Field};
 use serde::{Deserialize, Serialize};
 
 use crate::date::{self, DateOrders, Dates};
@@ -13,6 +13,7 @@ use crate::given::{self, Given};
 use crate::number::{self, NumberType, Shape};
 use crate::options::Notation;
 use crate::time::{self, TimestampShape};
+use crate::versions::Versions;
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub enum InferredType {
@@ -27,8 +28,8 @@ pub enum InferredType {
     List(Box<InferredType>),
     /// An object, with its fields in the order in which they were first seen.
     Object(Vec<(String, InferredType)>),
-    /// JSON strings that are times with a zone. They stay text if all have the same offset. Otherwise they
-    /// become timestamps, since as text they would sort wrongly.
+    /// JSON strings that are dates or times of ISO 8601. They stay text if all have the same form. Otherwise
+    /// they become timestamps, since as text they would sort wrongly.
     QuotedTime(TimestampShape),
     /// A type that was not inferred: it is stored in a file, as in Parquet, or declared by the user.
     Given(Given),
@@ -45,7 +46,8 @@ impl InferredType {
             [b'-' | b'.' | b'0'..=b'9', ..] => {
                 let number = number::normal(text, notation).and_then(|text| number::shape(&text));
                 match number {
-                    Some(shape) => InferredType::Number(shape),
+                    Some(shape) if notation.has_decimal_comma => InferredType::Number(shape),
+                    Some(shape) => InferredType::Number(Shape { versions: Versions::of(text), ..shape }),
                     None if date::date(text, notation.dates).is_some() => InferredType::Date,
                     None if notation.dates == Dates::Iso
                         && let Some(orders) = DateOrders::of(text) =>
@@ -172,11 +174,8 @@ impl InferredType {
             InferredType::NumericDate(orders) if orders.only().is_none() => DataType::Utf8,
             InferredType::Date | InferredType::NumericDate(_) => DataType::Date32,
             InferredType::Given(given) => given.0.clone(),
-            InferredType::QuotedTime(clock) if !clock.has_offsets => DataType::Utf8,
-            InferredType::Time(clock) | InferredType::QuotedTime(clock) => {
-                let unit = if clock.has_nanoseconds() { TimeUnit::Nanosecond } else { TimeUnit::Microsecond };
-                DataType::Timestamp(unit, clock.zone_name().map(Into::into))
-            }
+            InferredType::QuotedTime(clock) if clock.form.is_some() => DataType::Utf8,
+            InferredType::Time(clock) | InferredType::QuotedTime(clock) => clock.data_type(),
             InferredType::List(items) => DataType::new_list(items.data_type(), true),
             InferredType::Object(fields) => DataType::Struct(
                 fields.iter().map(|(name, seen)| Field::new(name, seen.data_type(), true)).collect(),

@@ -11,6 +11,9 @@ use serde_json::value::RawValue;
 use crate::inferred_type::InferredType;
 use crate::{number, time};
 
+/// Lists and objects below this many levels stay text, so that no value overflows the stack.
+pub const MAX_DEPTH: usize = 24;
+
 /// The kind of a JSON value, by its first character.
 pub enum Token<'a> {
     Null,
@@ -65,8 +68,6 @@ fn unescaped(json: &str) -> String {
 
 /// Infers the type of a value. A string stays text, even if it looks like a number.
 pub fn seen(json: &str) -> Result<InferredType, serde_json::Error> {
-    /// Lists and objects below this many levels stay text, so that no value overflows the stack.
-    const MAX_DEPTH: usize = 24;
     seen_within(json, MAX_DEPTH)
 }
 
@@ -76,10 +77,7 @@ fn seen_within(json: &str, depth: usize) -> Result<InferredType, serde_json::Err
         Token::Null => InferredType::Nothing,
         Token::Boolean => InferredType::Boolean,
         Token::Number => number::shape(json).map_or(InferredType::Text, InferredType::Number),
-        Token::Text(text) => match time::time(&text) {
-            Some((_, clock)) if clock.zone.is_some() => InferredType::QuotedTime(clock),
-            _ => InferredType::Text,
-        },
+        Token::Text(text) => time::shape(&text).map_or(InferredType::Text, InferredType::QuotedTime),
         Token::List => {
             let mut seen = InferredType::Nothing;
             for item in items(json)? {

@@ -2,6 +2,7 @@
 //! columns of all files.
 
 use std::fmt;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,6 +16,9 @@ use crate::number::Shape;
 use crate::open::FileEncoding;
 use crate::options::Notation;
 use crate::records::Dialect;
+use crate::tally::Spellings;
+use crate::time::TimeForm;
+use crate::totals::TotalCheck;
 
 /// The error for a file that cannot be read, or whose content contradicts its inferred layout.
 #[derive(Clone, Debug, PartialEq)]
@@ -71,6 +75,8 @@ pub enum Form {
 pub struct FileLayout {
     pub path: PathBuf,
     pub bytes: u64,
+    /// The version of the file that was examined. No other version is read.
+    pub version: String,
     pub coding: FileEncoding,
     pub form: Form,
     /// Offsets of record boundaries at which the file can be split. They are known only if inference has
@@ -80,29 +86,50 @@ pub struct FileLayout {
     pub constants: Vec<(usize, String)>,
     /// The JSON keys that differ from a column's name only in case, each with the index of that column.
     pub aliases: Vec<(String, usize)>,
-    /// Warnings for the user about what is skipped or guessed.
+    /// Warnings for the user about what is skipped because it is not a row.
     pub warnings: Vec<String>,
-    /// Whether the file is known to have rows without any value.
+    /// The guesses that would change answers if they were wrong, each with the option that decides it. No
+    /// query may read a file that has any.
+    pub doubts: Vec<String>,
+    /// Whether a total beyond the sample must be looked for, and if so, whether it may lack a label.
+    pub total_check: TotalCheck,
+    /// Whether rows without any value are expected. If not, a reader stops at one.
     pub has_empty_rows: bool,
     /// The number of rows, if the file states it.
     pub rows: Option<u64>,
 }
 
 impl FileLayout {
-    pub(crate) fn new(path: &Path, bytes: u64, coding: FileEncoding, form: Form) -> Self {
-        let (constants, aliases, warnings) = Default::default();
+    pub(crate) fn new(
+        path: &Path,
+        (bytes, version): (u64, String),
+        coding: FileEncoding,
+        form: Form,
+    ) -> Self {
+        let (constants, aliases, warnings, doubts) = Default::default();
         FileLayout {
             path: path.to_owned(),
             bytes,
+            version,
             coding,
             form,
             cuts: None,
             constants,
             aliases,
             warnings,
+            doubts,
+            total_check: TotalCheck::None,
             has_empty_rows: false,
             rows: None,
         }
+    }
+
+    pub(crate) fn open(&self) -> io::Result<Box<dyn Read + Send>> {
+        self.coding.open(&self.path, Some(&self.version))
+    }
+
+    pub(crate) fn open_part(&self, from: u64, to: u64) -> io::Result<Box<dyn Read + Send>> {
+        self.coding.open_part(&self.path, from, to, Some(&self.version))
     }
 
     /// Returns the value that a column has in all rows of this file, if that value comes from a folder name
@@ -136,7 +163,7 @@ pub fn quoted(text: &str) -> String {
     format!("{:?}{}", &text[..end], if end < text.len() { "…" } else { "" })
 }
 
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct ColumnLayout {
     pub name: String,
     pub seen: InferredType,
@@ -144,6 +171,14 @@ pub struct ColumnLayout {
     pub witness: Option<Witness>,
     /// Whether the column is text, although most of its values look like numbers or times.
     pub has_numbers_as_text: bool,
+    /// Which of those numbers and times could be written in other ways, too.
+    pub spellings: Spellings,
+    /// The length of all values, if the column is text that has only digits, as postal codes do. Such text
+    /// has the order of its numbers.
+    pub width: Option<usize>,
+    /// The fields, if the column has JSON objects. Only the planning of queries needs them.
+    #[serde(skip)]
+    pub fields: Vec<ColumnLayout>,
     /// Whether the column has dates, but is text because a query uses it as text.
     pub has_dates_as_text: bool,
     /// The first value with more digits than a floating-point number holds.
@@ -175,13 +210,24 @@ impl ColumnLayout {
         matches!(self.seen, InferredType::NumericDate(orders) if orders.only().is_none())
     }
 
-    /// Returns a warning if the column is read as doubles, although they cannot hold one of its values.
-    pub fn rounding_warning(&self) -> Option<String> {
+    /// Returns true if the column is text because its numbers seem to be versions.
+    pub fn has_versions(&self) -> bool {
+        matches!(self.seen, InferredType::Number(shape) if shape.versions.are_likely())
+    }
+
+    /// Returns how all values are written, if the column has dates or times of JSON that stay text.
+    pub fn time_form(&self) -> Option<TimeForm> {
+        if let InferredType::QuotedTime(clock) = self.seen { clock.form } else { None }
+    }
+
+    /// Returns why no query may read the column, if it has doubles that cannot hold one of its values.
+    pub fn rounding_doubt(&self) -> Option<String> {
         let value = self.rounded.as_ref().filter(|_| self.seen.has_numbers(Shape::loses_digits))?;
+        let name = &self.name;
+        let rounding = format!(", and type.{name}=double rounds them");
         Some(format!(
-            "{value} has more digits than a double holds, so distinct values of {0} may become equal. The option \
-             type.{0}=text keeps all digits",
-            self.name
+            "{value} has more digits than a double holds. The option type.{name}=text keeps all digits{}",
+            if matches!(self.seen, InferredType::Number(_)) { rounding.as_str() } else { "" }
         ))
     }
 }
@@ -203,11 +249,18 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Returns the warnings about what is skipped or guessed, each with its file.
+    /// Returns the warnings about what is skipped, each with its file.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         self.files
             .iter()
             .flat_map(|file| file.warnings.iter().map(|text| format!("{}: {text}", file.path.display())))
+    }
+
+    /// Returns the [doubts](FileLayout::doubts) of all files, each with its file.
+    pub fn doubts(&self) -> impl Iterator<Item = String> {
+        self.files
+            .iter()
+            .flat_map(|file| file.doubts.iter().map(|text| format!("{}: {text}", file.path.display())))
     }
 
     pub fn schema(&self) -> SchemaRef {

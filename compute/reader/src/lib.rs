@@ -15,12 +15,14 @@
 //! | `dialect`, `heading`, `totals` | separator and quotes of a CSV file; its title and header; rows with sums |
 //! | `parquet`, `int96` | Parquet files, and the times that Spark writes into them |
 //! | `partition` | folders such as `year=2026` |
-//! | `number`, `date`, `time`, `inferred_type`, `tally` | which type holds a column |
+//! | `number`, `date`, `time`, `versions`, `inferred_type`, `tally` | which type holds a column |
 //! | `given`, `declared`, `convert` | types that files store or users declare |
 //! | `infer`, `merge`, `layout` | what is known before a table is read |
 //! | `split`, `read`, `column` | reading the table |
 //! | `objects` | JSON objects that are not in files |
+//! | `advice` | messages about the type of a column |
 
+mod advice;
 mod column;
 mod convert;
 mod date;
@@ -46,8 +48,10 @@ mod split;
 mod tally;
 mod time;
 mod totals;
+mod versions;
 
 pub use self::parquet::{Bounds, ParquetFile, bounds};
+pub use advice::{remedy, why_type};
 pub use date::{Dates, looks_like_date};
 pub use infer::{Depth, infer};
 pub use inferred_type::InferredType;
@@ -59,6 +63,8 @@ pub use options::{Format, Notation, Options};
 pub use read::Reader;
 pub use records::Dialect;
 pub use split::{Split, splits, splits_of};
+pub use tally::Spellings;
+pub use time::TimeForm;
 
 #[deprecated(since = "0.4.0", note = "renamed to `FileEncoding`")]
 pub type Coding = FileEncoding;

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use crate::dialect::unnamed;
 use crate::inferred_type::InferredType;
-use crate::json::{self, Token};
+use crate::json;
 use crate::layout::{ColumnLayout, Error, FileLayout, Form, Layout, Witness};
 use crate::options::Options;
-use crate::tally::{Tally, looks_like_number};
+use crate::tally::Tally;
 use crate::{declared, given, partition};
 
 /// The names and types of columns, and the values that determined the types.
@@ -28,15 +28,7 @@ impl Columns {
         if let Some(at) = self.known.get(name) {
             return *at;
         }
-        self.all.push(ColumnLayout {
-            name: name.to_owned(),
-            seen: InferredType::Nothing,
-            witness: None,
-            has_numbers_as_text: false,
-            has_dates_as_text: false,
-            rounded: None,
-            range: None,
-        });
+        self.all.push(ColumnLayout { name: name.to_owned(), ..ColumnLayout::default() });
         self.tallies.push(Tally::default());
         self.known.insert(name.to_owned(), self.all.len() - 1);
         self.all.len() - 1
@@ -58,7 +50,7 @@ impl Columns {
         }
         let mut merged = column.seen.clone();
         merged.merge(seen);
-        if column.witness.is_none() || merged.data_type() != column.seen.data_type() {
+        if column.witness.is_none() || merged.is_settled() || merged.data_type() != column.seen.data_type() {
             column.witness = witness();
         }
         column.seen = merged;
@@ -78,11 +70,7 @@ impl Columns {
         witness: impl Fn() -> Option<Witness>,
     ) -> serde_json::Result<()> {
         if self.is_open(at) {
-            match Token::of(value) {
-                Token::Null => {}
-                Token::Text(text) => self.tallies[at].add(value, looks_like_number(&text)),
-                token => self.tallies[at].add(value, matches!(token, Token::Number)),
-            }
+            self.tallies[at].add_json(value, json::MAX_DEPTH);
             self.add(at, json::seen(value)?, witness);
         }
         Ok(())
@@ -227,10 +215,7 @@ pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool)
 
 /// Marks the columns that were inferred as text, although most of their values look like numbers or times.
 pub fn mark_numbers_as_text(columns: &mut [ColumnLayout], tallies: &[Tally]) {
-    for (column, tally) in columns.iter_mut().zip(tallies) {
-        column.has_numbers_as_text =
-            column.witness.is_some() && column.seen.data_type().is_string() && tally.has_mostly_numbers();
-    }
+    columns.iter_mut().zip(tallies).for_each(|(column, tally)| tally.mark(column));
 }
 
 /// Maps each column of a file to its declared column.
@@ -285,12 +270,18 @@ fn take_names(
     Ok(())
 }
 
-/// Overrides the types of columns as the user has asked in `options.is_text` and `options.types`.
+/// Adds what the names of columns say about their types, and overrides the types as the user has asked in
+/// `options.is_text` and `options.types`.
 fn with_types(
     mut columns: Vec<ColumnLayout>,
     files: &[FileLayout],
     options: &Options,
 ) -> Result<Vec<ColumnLayout>, Error> {
+    for column in &mut columns {
+        if let InferredType::Number(shape) = &mut column.seen {
+            shape.versions = shape.versions.with_name(&column.name);
+        }
+    }
     if options.is_text {
         columns.iter_mut().for_each(|column| column.seen = std::mem::take(&mut column.seen).as_text());
     }

@@ -5,6 +5,7 @@ use std::cmp::max;
 use serde::{Deserialize, Serialize};
 
 use crate::options::Notation;
+use crate::versions::Versions;
 
 /// The maximum number of digits of a decimal.
 pub const DECIMAL_DIGITS: u8 = 38;
@@ -30,6 +31,7 @@ pub struct Shape {
     pub is_large: bool,
     /// Whether some number is not a way to print any floating-point number, so that it would be rounded.
     pub is_rounded: bool,
+    pub versions: Versions,
 }
 
 /// The column type that is chosen for a set of numbers.
@@ -62,6 +64,7 @@ impl Shape {
             is_exact: self.is_exact || other.is_exact,
             is_large: self.is_large || other.is_large,
             is_rounded: self.is_rounded || other.is_rounded,
+            versions: self.versions.merge(other.versions),
         }
     }
 
@@ -74,6 +77,7 @@ impl Shape {
         let scale = self.fraction.unwrap_or_default();
         let is_decimal = !self.is_floating && self.whole + scale <= DECIMAL_DIGITS;
         match self {
+            _ if self.versions.are_likely() => NumberType::Text,
             Shape { is_exact: true, .. } if !is_decimal => NumberType::Text,
             Shape { fraction: None, is_floating: false, .. } if !is_decimal => NumberType::Text,
             _ if !is_decimal => NumberType::Float64 { is_final: true },
@@ -158,6 +162,7 @@ pub fn shape(text: &str) -> Option<Shape> {
         is_exact: is_precise && (zeros == behind.len() || digits() > FLOAT_DIGITS + zeros),
         is_large: fraction.is_none() && whole.len() > 18 && text.parse::<i64>().is_err(),
         is_rounded: is_precise && !is_printed_float(text),
+        versions: Versions::default(),
     })
 }
 

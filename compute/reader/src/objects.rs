@@ -70,7 +70,7 @@ impl<'a> ObjectReader<'a> {
         };
         let builder = |at: &usize| {
             let column = &columns[*at];
-            (column, Column::new(&column.seen, notation, column.witness.is_none()))
+            (column, Column::of(column, notation))
         };
         ObjectReader {
             places: columns.iter().enumerate().map(place).collect(),

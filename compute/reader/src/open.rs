@@ -75,8 +75,8 @@ impl FileEncoding {
     /// Returns true if a file begins with something other than text.
     pub fn is_binary(path: &Path) -> bool {
         let mut head = vec![];
-        let read =
-            Self::detect(path, None).and_then(|coding| coding.open(path)?.take(4096).read_to_end(&mut head));
+        let read = Self::detect(path, None)
+            .and_then(|coding| coding.open(path, None)?.take(4096).read_to_end(&mut head));
         match read {
             Ok(_) => head.contains(&0),
             Err(error) => OTHERS.iter().any(|(_, cause)| error.to_string() == *cause),
@@ -88,9 +88,10 @@ impl FileEncoding {
         self.compression.is_none() && self.encoding.is_none()
     }
 
-    /// Opens the text from its beginning, without a byte order mark.
-    pub fn open(&self, path: &Path) -> io::Result<Box<dyn Read + Send>> {
-        let mut bytes = decompressed(File::open(path)?, self.compression)?;
+    /// Opens the text from its beginning, without a byte order mark. For `version`, see
+    /// [`File::open_version`].
+    pub fn open(&self, path: &Path, version: Option<&str>) -> io::Result<Box<dyn Read + Send>> {
+        let mut bytes = decompressed(File::open_version(path, 0..u64::MAX, version)?, self.compression)?;
         let Some(encoding) = self.encoding.as_deref().and_then(|name| Encoding::for_label(name.as_bytes()))
         else {
             if self.has_mark {
@@ -103,9 +104,15 @@ impl FileEncoding {
     }
 
     /// Opens a byte range of a file, skipping a byte order mark. `is_plain` must be true for the file.
-    pub fn open_part(&self, path: &Path, from: u64, to: u64) -> io::Result<Box<dyn Read + Send>> {
+    pub fn open_part(
+        &self,
+        path: &Path,
+        from: u64,
+        to: u64,
+        version: Option<&str>,
+    ) -> io::Result<Box<dyn Read + Send>> {
         let from = if from == 0 { self.mark_bytes() } else { from };
-        Ok(Box::new(File::open_range(path, from..to)?))
+        Ok(Box::new(File::open_version(path, from..to, version)?))
     }
 
     /// Returns the offset at which the text of an uncompressed UTF-8 file begins: after the byte order mark,

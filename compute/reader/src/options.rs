@@ -47,8 +47,15 @@ pub struct Options {
     pub types: BTreeMap<String, InferredType>,
     /// Whether all values are read as text, exactly as written.
     pub is_text: bool,
-    /// Whether a row with nothing but separators is a row of nulls. Otherwise it is left out.
+    /// Whether a row with nothing but separators is a row of nulls.
     pub keeps_empty_rows: bool,
+    /// Whether such a row is left out. By default that holds only for those at the end of a file.
+    pub skips_empty_rows: bool,
+    /// Whether a row that holds the sum of the rows above it is read like any other.
+    pub keeps_totals: bool,
+    /// Whether `time`, `key` and so on mean the columns of a topic's records although its values have fields
+    /// of these names.
+    pub prefers_record: bool,
     /// Whether to read a Delta Lake, Iceberg or Hudi table as plain files, ignoring its transaction log. The
     /// result then includes rows that the table has since replaced.
     pub ignores_table_log: bool,
@@ -92,7 +99,14 @@ impl Options {
                 let known = known.ok_or_else(|| format!("there is no encoding {value}"))?;
                 self.encoding = Some(known.name().to_owned());
             }
-            "empty-rows" => self.keeps_empty_rows = choice(name, value, &[("keep", true), ("skip", false)])?,
+            "empty-rows" => {
+                self.keeps_empty_rows = choice(name, value, &[("keep", true), ("skip", false)])?;
+                self.skips_empty_rows = !self.keeps_empty_rows;
+            }
+            "totals" => self.keeps_totals = choice(name, value, &[("keep", true), ("refuse", false)])?,
+            "same-names" => {
+                self.prefers_record = choice(name, value, &[("record", true), ("refuse", false)])?
+            }
             "table-log" => {
                 self.ignores_table_log = choice(name, value, &[("ignore", true), ("refuse", false)])?
             }
@@ -107,7 +121,7 @@ impl Options {
             _ => {
                 return Err(format!(
                     "there is no option {name}: comment, dates, decimal, empty-rows, encoding, escape, format, header, quote, \
-                     separator, skip, table-log, type.COLUMN, version"
+                     same-names, separator, skip, table-log, totals, type.COLUMN, version"
                 ));
             }
         }

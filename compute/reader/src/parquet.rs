@@ -17,7 +17,7 @@ use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
 use parquet::basic::{ColumnOrder, Type};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
-use quorate_filesystem::File;
+use quorate_filesystem::{File, size_and_version};
 
 use self::chunks::Chunks;
 pub use self::file::ParquetFile;
@@ -34,13 +34,13 @@ use crate::open::FileEncoding;
 use crate::options::Options;
 
 /// Reads a file's metadata. A file ends with its metadata, their length in four bytes, and `PAR1`.
-fn metadata(path: &Path, bytes: u64) -> Result<Arc<ParquetMetaData>> {
+fn metadata(path: &Path, bytes: u64, version: Option<&str>) -> Result<Arc<ParquetMetaData>> {
     /// The size of the first read from the file's end. The metadata usually fit in it, which saves a second
     /// request.
     const GUESS: u64 = 64 << 10;
     let last = |length: u64| {
         let mut tail = vec![];
-        File::open_range(path, bytes.saturating_sub(length)..bytes)?.read_to_end(&mut tail)?;
+        File::open_version(path, bytes.saturating_sub(length)..bytes, version)?.read_to_end(&mut tail)?;
         Ok::<_, ParquetError>(tail)
     };
     let mut tail = last(GUESS)?;
@@ -109,12 +109,14 @@ fn typed(
 
 /// Infers the layout of a Parquet file. Only the metadata are read, except that with `Depth::All` the values
 /// of INT96 columns are examined to choose their time unit.
-pub fn infer(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result<FileSchema> {
-    let metadata = metadata(path, bytes)?;
+pub fn infer(path: &Path, options: &Options, depth: Depth) -> Result<FileSchema> {
+    let (bytes, version) = size_and_version(path)?;
+    let metadata = metadata(path, bytes, Some(&version))?;
     let mut nanoseconds = vec![];
     for leaf in int96::leaves(metadata.file_metadata().schema_descr()).filter(|_| depth == Depth::All) {
         for group in metadata.row_groups() {
-            if !int96::fits(Chunks::fetch(path, bytes, group, &[leaf])?, group, leaf, false)? {
+            if !int96::fits(Chunks::fetch(path, bytes, Some(&version), group, &[leaf])?, group, leaf, false)?
+            {
                 nanoseconds.push(leaf);
                 break;
             }
@@ -140,7 +142,7 @@ pub fn infer(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result
     }
     let form = Form::Parquet { groups, columns: vec![], nanoseconds };
     let rows = footer.metadata().file_metadata().num_rows().try_into().ok();
-    let file = FileLayout { rows, ..FileLayout::new(path, bytes, FileEncoding::default(), form) };
+    let file = FileLayout { rows, ..FileLayout::new(path, (bytes, version), FileEncoding::default(), form) };
     Ok(FileSchema { file, columns, nameless: None })
 }
 
@@ -182,7 +184,7 @@ pub fn bounds(layout: &Layout, file: &FileLayout, wanted: &[usize]) -> Vec<Optio
         if data_type.is_floating() || data_type.is_nested() {
             return None;
         }
-        let load = || typed(metadata(&file.path, file.bytes).ok()?, &[], |_| false).ok();
+        let load = || typed(metadata(&file.path, file.bytes, Some(&file.version)).ok()?, &[], |_| false).ok();
         let footer = footer.get_or_insert_with(load).as_ref()?;
         of_statistics(footer, at, &data_type).filter(|bounds| bounds.least.len() == groups.len())
     };
@@ -222,7 +224,7 @@ fn of_statistics(footer: &ArrowReaderMetadata, at: usize, data_type: &DataType) 
 /// `year=2026`.
 fn constant(layout: &Layout, column: usize, text: &str, rows: usize) -> Result<ArrayRef> {
     let column = &layout.columns[column];
-    let mut value = Column::new(&column.seen, layout.notation, column.witness.is_none());
+    let mut value = Column::of(column, layout.notation);
     if !value.push(text) {
         return Err(failure(format!(
             "{text:?} in the name of its folder is not of type {}",

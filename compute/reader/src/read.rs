@@ -60,11 +60,7 @@ impl Reader {
         let schema = Arc::new(
             layout.schema().project(projection).unwrap_or_else(|_| layout.schema().as_ref().clone()),
         );
-        let column = |&at: &usize| {
-            let column = &layout.columns[at];
-            let is_chosen = column.witness.is_none();
-            (at, Column::new(&column.seen, layout.notation, is_chosen))
-        };
+        let column = |&at: &usize| (at, Column::of(&layout.columns[at], layout.notation));
         let columns = projection.iter().map(column).collect();
         let is_parquet = layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. }));
         let parquet = is_parquet
@@ -102,9 +98,9 @@ impl Reader {
         let mut text = if file.coding.is_plain() {
             let mark = file.coding.mark_bytes();
             let from = if split.from == 0 { start + mark } else { split.from };
-            file.coding.open_part(&file.path, from, split.to.unwrap_or(u64::MAX)).map_err(failed)?
+            file.open_part(from, split.to.unwrap_or(u64::MAX)).map_err(failed)?
         } else {
-            file.coding.open(&file.path).map_err(failed)?
+            file.open().map_err(failed)?
         };
         if !file.coding.is_plain() {
             std::io::copy(&mut text.by_ref().take(start), &mut std::io::sink()).map_err(failed)?;
@@ -219,7 +215,8 @@ impl Part {
             if !self.fields.is_blank(&self.text.data()[..length], self.places.len()) {
                 let record = utf8(&self.text.data()[..length]).map_err(failed)?;
                 check_width(&self.fields, record, self.places.len()).map_err(failed)?;
-                if !layout.is_complete && totals::is_label(totals::label(self.fields.iter(record))) {
+                let label = || totals::label(self.fields.iter(record));
+                if file.total_check.suspects(label, self.fields.get(record, 0) != Some("")) {
                     return Err(failed(totals::UNCHECKED.into()));
                 }
                 for (place, value) in self.places.iter().zip(self.fields.iter(record)) {
@@ -243,7 +240,7 @@ impl Part {
                     rows += 1;
                 } else if !file.has_empty_rows {
                     // Schema inference saw no empty row in this file. Fail, so that the caller can repeat the
-                    // inference on the whole file. That pass warns the user that the row is skipped.
+                    // inference on the whole file. That pass tells the user about the row.
                     return Err(failed("a row has no value".into()));
                 }
             }
@@ -329,7 +326,7 @@ fn push_object(
     columns: &mut [(usize, Column)],
 ) -> Result<(), String> {
     let members = json::members(object).map_err(|error| json::cause(&error))?;
-    if !layout.is_complete && totals::is_label(&totals::json_label(&members)) {
+    if file.total_check.suspects(|| totals::json_label(&members), totals::has_first_value(&members)) {
         return Err(totals::UNCHECKED.into());
     }
     // The object's value for each column of the table, or `None` if the object lacks that field.

@@ -89,7 +89,7 @@ fn boundary(file: &FileLayout, offset: u64) -> io::Result<Option<u64>> {
         return Ok(cuts.get(cuts.partition_point(|cut| *cut < offset)).copied());
     }
     let mut window = vec![];
-    file.coding.open_part(&file.path, offset, offset + WINDOW_BYTES)?.read_to_end(&mut window)?;
+    file.open_part(offset, offset + WINDOW_BYTES)?.read_to_end(&mut window)?;
     let begin = match &file.form {
         Form::Json(_) | Form::Lines => memchr::memchr(b'\n', &window).map(|end| end + 1),
         Form::Parquet { .. } => None,

@@ -1,7 +1,15 @@
-//! Detects whether a text column was meant to hold numbers or times. Users are warned when they sort by such
-//! a column, because its values are compared as text.
+//! Detects whether a text column was meant to hold numbers or times. Queries must not order such a column,
+//! because its values would be compared as text.
 
-use crate::date::looks_like_date;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::date::{DateOrders, looks_like_date};
+use crate::inferred_type::InferredType;
+use crate::json::{self, Token};
+use crate::layout::{ColumnLayout, Witness};
+use crate::time;
 
 /// A column with at most this many distinct non-numeric values, such as `NA` and `-`, still counts as mostly
 /// numeric, however often these values occur. They are treated as placeholders for missing values.
@@ -10,22 +18,66 @@ const PLACEHOLDERS: usize = 3;
 /// This many values are enough to decide whether a text column has mostly numbers.
 const ENOUGH: u64 = 1000;
 
+/// The kinds of values in a column of text that may equal a value with another text.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub struct Spellings {
+    /// 9.5 is 9.50, and 1,200 is 1200.
+    pub has_numbers: bool,
+    /// 05/03/2026 is 5/3/2026 and 2026-03-05.
+    pub has_dates: bool,
+}
+
 #[derive(Default)]
 pub struct Tally {
     numbers: u64,
     words: u64,
     /// The first few distinct non-numeric values.
     examples: Vec<String>,
+    first_number: Option<String>,
+    spellings: Spellings,
+    /// The length of all values, if they have only digits.
+    width: Option<usize>,
+    /// The tallies of the fields of JSON objects.
+    fields: BTreeMap<String, Tally>,
 }
 
 impl Tally {
     pub fn add(&mut self, value: &str, is_number: bool) {
-        if is_number {
-            self.numbers += 1;
-        } else {
+        let is_digits = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
+        self.merge_width(is_digits.then_some(value.len()));
+        if !is_number {
             self.words += 1;
-            self.add_example(value);
+            return self.add_example(value);
         }
+        self.numbers += 1;
+        self.first_number.get_or_insert_with(|| value.to_owned());
+        if !is_digits && self.numbers <= ENOUGH {
+            let first_word = value.split(' ').next().unwrap_or_default();
+            self.spellings.has_dates |= DateOrders::of(first_word).is_some()
+                || value.matches('/').count() == 2
+                || looks_like_date(value);
+            self.spellings.has_numbers |= value.contains(',') || value.matches('.').count() == 1;
+        }
+    }
+
+    /// Adds a value of JSON, with the fields of objects down to `depth` levels.
+    pub fn add_json(&mut self, value: &str, depth: usize) {
+        match Token::of(value) {
+            Token::Null => {}
+            Token::Text(text) => self.add(&text, looks_like_number(&text) || time::shape(&text).is_some()),
+            Token::Object if depth > 0 && !self.has_enough() => {
+                for (name, value) in json::members(value).unwrap_or_default() {
+                    self.fields.entry(name.into_owned()).or_default().add_json(value, depth - 1);
+                }
+                self.add(value, false);
+            }
+            token => self.add(value, matches!(token, Token::Number)),
+        }
+    }
+
+    /// Must be called before the values with this width are counted.
+    fn merge_width(&mut self, width: Option<usize>) {
+        self.width = width.filter(|_| self.numbers + self.words == 0 || self.width == width);
     }
 
     fn add_example(&mut self, word: &str) {
@@ -35,17 +87,50 @@ impl Tally {
     }
 
     pub fn merge(&mut self, other: &Tally) {
+        if other.numbers + other.words > 0 {
+            self.merge_width(other.width);
+        }
         self.numbers += other.numbers;
         self.words += other.words;
         other.examples.iter().for_each(|word| self.add_example(word));
+        self.first_number = self.first_number.take().or_else(|| other.first_number.clone());
+        self.spellings.has_numbers |= other.spellings.has_numbers;
+        self.spellings.has_dates |= other.spellings.has_dates;
+        for (name, field) in &other.fields {
+            self.fields.entry(name.clone()).or_default().merge(field);
+        }
     }
 
+    /// Returns false while further values can end a common width, or follow a long run of placeholders.
     pub fn has_enough(&self) -> bool {
         self.numbers + self.words >= ENOUGH
+            && self.width.is_none()
+            && (self.numbers > 0 || self.examples.len() > PLACEHOLDERS)
     }
 
-    pub fn has_mostly_numbers(&self) -> bool {
-        self.numbers > 0 && (self.numbers >= self.words || self.examples.len() <= PLACEHOLDERS)
+    /// Marks a column that was inferred as text although most of its values look like numbers or times, and
+    /// does the same for its fields.
+    pub fn mark(&self, column: &mut ColumnLayout) {
+        let Some(witness) = &column.witness else { return };
+        if let InferredType::Object(fields) = &column.seen {
+            let field = |(name, seen): &(String, InferredType)| {
+                let tally = self.fields.get(name)?;
+                let value = tally.first_number.clone().unwrap_or_default();
+                let witness = Some(Witness { value, line: None, ..witness.clone() });
+                let name = format!("{}.{name}", column.name);
+                let mut field = ColumnLayout { name, seen: seen.clone(), witness, ..ColumnLayout::default() };
+                tally.mark(&mut field);
+                Some(field)
+            };
+            column.fields = fields.iter().filter_map(field).collect();
+        }
+        if column.seen.data_type().is_string() && column.time_form().is_none() {
+            let has_mostly_numbers =
+                self.numbers > 0 && (self.numbers >= self.words || self.examples.len() <= PLACEHOLDERS);
+            column.width = self.width;
+            column.has_numbers_as_text = has_mostly_numbers && self.width.is_none();
+            column.spellings = self.spellings;
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::cmp::max;
 
+use arrow::datatypes::{DataType, TimeUnit};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,41 @@ pub struct TimestampShape {
     pub digits: u8,
     /// Whether some time is outside the range of nanosecond timestamps, the years 1677 to 2262.
     pub is_far: bool,
+    /// How all times are written; `None` if they differ in that.
+    pub form: Option<TimeForm>,
+}
+
+/// How a date or a time of ISO 8601 is written. Texts of one form have the order of their times.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub struct TimeForm {
+    length: usize,
+    /// The byte between the date and the time; 0 for a date.
+    separator: u8,
+    digits: u8,
+    zone: Option<i32>,
+}
+
+impl TimeForm {
+    pub fn of(text: &str) -> Option<Self> {
+        shape(text)?.form
+    }
+
+    /// Returns the type of timestamps that holds such times.
+    pub fn data_type(self) -> DataType {
+        let clock = TimestampShape { zone: self.zone, digits: self.digits, ..TimestampShape::default() };
+        clock.data_type()
+    }
+}
+
+/// Returns the shape of a time, or of a date such as 2026-12-31.
+pub fn shape(text: &str) -> Option<TimestampShape> {
+    let Some(day) = date::iso(text.as_bytes()) else { return time(text).map(|(_, clock)| clock) };
+    let form = Some(TimeForm { length: text.len(), separator: 0, digits: 0, zone: None });
+    Some(TimestampShape { form, is_far: is_far(day.year()), ..TimestampShape::default() })
+}
+
+fn is_far(year: i32) -> bool {
+    !(1678..2262).contains(&year)
 }
 
 impl TimestampShape {
@@ -26,7 +62,8 @@ impl TimestampShape {
         let digits = max(self.digits, other.digits);
         let has_offsets = self.has_offsets || other.has_offsets || self.zone != other.zone;
         let zone = if has_offsets { Some(0) } else { self.zone };
-        let merged = TimestampShape { zone, has_offsets, digits, is_far: self.is_far || other.is_far };
+        let form = self.form.filter(|_| self.form == other.form);
+        let merged = TimestampShape { zone, has_offsets, digits, form, is_far: self.is_far || other.is_far };
         let fits =
             self.zone.is_some() == other.zone.is_some() && !(merged.is_far && merged.has_nanoseconds());
         fits.then_some(merged)
@@ -35,6 +72,11 @@ impl TimestampShape {
     /// Returns true if the times need more precision than microseconds.
     pub fn has_nanoseconds(self) -> bool {
         self.digits > 6
+    }
+
+    pub fn data_type(self) -> DataType {
+        let unit = if self.has_nanoseconds() { TimeUnit::Nanosecond } else { TimeUnit::Microsecond };
+        DataType::Timestamp(unit, self.zone_name().map(Into::into))
     }
 
     /// Formats the offset from UTC as an Arrow time zone, such as `+02:00`.
@@ -87,7 +129,8 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, TimestampShape)> {
         zone,
         has_offsets: false,
         digits: digits as u8,
-        is_far: !(1678..2262).contains(&time.year()),
+        is_far: is_far(time.year()),
+        form: Some(TimeForm { length: text.len(), separator: bytes[10], digits: digits as u8, zone }),
     };
     clock.merge(clock).map(|clock| (time, clock))
 }

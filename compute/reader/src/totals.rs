@@ -3,14 +3,15 @@
 
 use std::borrow::Cow;
 
+use serde::{Deserialize, Serialize};
+
 use crate::json::{Members, Token};
-use crate::layout::quoted;
+use crate::layout::{FileLayout, quoted};
 
 /// The labels of such rows. A spreadsheet writes them in its user's language.
-const LABELS: [&str; 22] = [
+const LABELS: [&str; 21] = [
     "total",
     "totals",
-    "grand total",
     "subtotal",
     "sub-total",
     "sum",
@@ -32,7 +33,7 @@ const LABELS: [&str; 22] = [
     "합계",
 ];
 
-/// The error with which a sample or a reader stops at such a label. Only an inference from all rows can
+/// The error with which a reader stops at such a label. Only an inference from all rows can
 /// compare the row with their sum, and knows its line.
 pub const UNCHECKED: &str = "a row may hold a total";
 
@@ -55,9 +56,38 @@ pub fn json_label<'a>(members: &Members<'a>) -> Cow<'a, str> {
     }))
 }
 
-/// Returns true if a label is one of those for totals, and nothing else.
+/// Returns false if the first field of a JSON object is empty.
+pub fn has_first_value(members: &Members<'_>) -> bool {
+    !matches!(members.first(), Some((_, "null" | "\"\"")))
+}
+
+/// Which rows make a reader stop with [`UNCHECKED`].
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub enum TotalCheck {
+    /// All rows have been examined, or an option keeps totals.
+    None,
+    Labels,
+    /// Also a row whose first field is empty, since the sample has no such row.
+    LabelsAndGaps,
+}
+
+impl TotalCheck {
+    #[inline]
+    pub fn suspects<T: AsRef<str>>(self, label: impl FnOnce() -> T, is_labelled: bool) -> bool {
+        self == TotalCheck::LabelsAndGaps && !is_labelled
+            || self != TotalCheck::None && names_total(label().as_ref())
+    }
+}
+
+/// Returns true if a label has a word for totals, as `North Total` does, and is not a long text.
 #[inline]
-pub fn is_label(text: &str) -> bool {
+fn names_total(label: &str) -> bool {
+    const LONGEST: usize = 64;
+    label.len() <= LONGEST && label.split(' ').any(is_label)
+}
+
+#[inline]
+fn is_label(text: &str) -> bool {
     const LONGEST: usize = 16;
     text.len() <= LONGEST && {
         let text = text.trim_matches([' ', ':']);
@@ -97,7 +127,7 @@ impl Totals {
                 self.sums.get(*field).is_some_and(is_near)
             })
         };
-        let is_total = holds_sum() && (is_label(label) || label.split(' ').any(is_label));
+        let is_total = holds_sum() && names_total(label);
         self.unlabelled =
             (!is_labelled && !self.has_unlabelled && self.rows > 1 && holds_sum()).then_some(line);
         self.has_unlabelled |= !is_labelled;
@@ -111,16 +141,21 @@ impl Totals {
         }
     }
 
-    /// Returns a warning about the first total. `is_whole` means that all rows of the file have been added.
-    pub fn warning(&self, is_whole: bool) -> Option<String> {
+    /// Adds the findings to a file. `is_whole` means that all of its rows have been added.
+    pub fn conclude(&self, file: &mut FileLayout, is_whole: bool) {
+        file.total_check = match () {
+            () if is_whole => TotalCheck::None,
+            () if self.has_unlabelled => TotalCheck::Labels,
+            () => TotalCheck::LabelsAndGaps,
+        };
         let row = match (&self.first, self.unlabelled) {
             (Some((line, label)), _) => format!("line {line} ({})", quoted(label)),
             (None, Some(line)) if is_whole => format!("line {line}"),
-            _ => return None,
+            _ => return,
         };
-        Some(format!(
-            "{row} holds the sum of the rows above it, but is read as a row, so sums count it too. Leave it \
-             out with WHERE"
-        ))
+        file.doubts.push(format!(
+            "{row} holds the sum of the rows above it, so sums would count them twice. The option totals=keep \
+             reads it as a row, which WHERE can leave out"
+        ));
     }
 }

@@ -110,7 +110,8 @@ fn values_keep_their_digits() {
         ),
         ("5\n5.75", "double\n5.0\n5.75"),
         ("5.50\n12.25\n3", "decimal(38, 2)\n5.50\n12.25\n3.00"),
-        ("1.9\n1.10", "decimal(38, 2)\n1.90\n1.10"),
+        ("1.9\n1.10", "text\n1.9\n1.10"),
+        ("1.9\n1.10\n1.05", "decimal(38, 2)\n1.90\n1.10\n1.05"),
         ("1.50\nNaN\n2e1", "double\n1.5\nNaN\n20.0"),
         ("9007199254740993\nNaN", "text\n9007199254740993\nNaN"),
         ("1e-400\n0e9", "text\n1e-400\n0e9"),
@@ -342,6 +343,15 @@ fn late_values() {
             assert_eq!(table(&complete, partitions).unwrap().lines().next(), Some(expected), "{late}");
         }
     }
+}
+
+#[test]
+fn only_the_version_that_was_examined_is_read() {
+    let files = files(&[b"x\n1\n"]);
+    let layout = Arc::new(infer(&files.1, Format::Csv, &Options::default(), Depth::All).unwrap());
+    fs::write(&files.1[0], "y\n2\n").unwrap();
+    fs::File::open(&files.1[0]).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(table(&layout, 1).unwrap_err().cause.contains("it was changed"));
 }
 
 #[test]

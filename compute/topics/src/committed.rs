@@ -31,12 +31,17 @@ impl Committed {
             let is_aborted = header.is_transactional() && aborting.contains(&header.producer);
             if header.is_control() {
                 aborting.remove(&header.producer);
-            } else if !is_aborted && header.base_offset < wanted.end {
+            } else if !is_aborted && header.records > 0 && header.base_offset < wanted.end {
                 batches.push((header.base_offset, batch));
             }
             end = end.max(header.end_offset().min(wanted.end));
         }
         Committed { batches, offsets: wanted.start..end }
+    }
+
+    /// Returns the offset before which the fetch has found no record.
+    pub fn first_offset(&self) -> i64 {
+        self.batches.first().map_or(self.offsets.end, |(offset, _)| self.offsets.start.max(*offset))
     }
 
     /// Calls `visit` for each record, in order, until it fails.

@@ -6,12 +6,15 @@
 //! | `settings` | the brokers and the login, from the variables of an application |
 //! | `topic` | requests to the leaders of partitions, repeated while leaders change |
 //! | `committed` | which records of a fetch a reader may see |
+//! | `shares` | which offsets each task reads |
 
 mod committed;
 mod settings;
+mod shares;
 mod topic;
 
 pub use committed::Committed;
 pub use quorate_kafka::records::Record;
 pub use settings::full_name;
+pub use shares::{count_offsets, divide, without_gaps};
 pub use topic::Topic;

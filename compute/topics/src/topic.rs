@@ -18,6 +18,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(250);
 
+const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
 /// The timestamps that stand for a partition's start and end.
@@ -167,6 +168,29 @@ impl Leaders {
     }
 
     async fn fetch(&self, index: i32, offsets: Range<i64>, max_bytes: i32) -> Result<Committed, Failure> {
+        let place = format!("partition {index}, offset {}", offsets.start);
+        let fetch = async |isolation_level| {
+            let fetched = self.fetch_with(isolation_level, index, offsets.clone(), max_bytes).await;
+            fetched.map_err(|failure| failure.about(&place))
+        };
+        let committed = fetch(READ_COMMITTED).await?;
+        if !committed.offsets.is_empty() {
+            return Ok(committed);
+        }
+        // The offsets may end with a gap, behind which a transaction is open. Only its batch shows that.
+        match fetch(READ_UNCOMMITTED).await? {
+            all if all.first_offset() == offsets.end => Ok(all),
+            _ => Err(Failure::transient("the broker sends no batch in format 2").about(&place)),
+        }
+    }
+
+    async fn fetch_with(
+        &self,
+        isolation_level: i8,
+        index: i32,
+        offsets: Range<i64>,
+        max_bytes: i32,
+    ) -> Result<Committed, Failure> {
         let fetch_offset = offsets.start;
         let partition = fetch::RequestPartition {
             index,
@@ -179,7 +203,7 @@ impl Leaders {
         let request = fetch::Request {
             max_wait_ms: 500,
             min_bytes: 1,
-            isolation_level: READ_COMMITTED,
+            isolation_level,
             topics: vec![topic],
             ..Default::default()
         };
@@ -189,16 +213,11 @@ impl Leaders {
         check(answer.error)?;
         let partition =
             answer.topics.first().and_then(|topic| topic.partitions.first()).ok_or_else(incomplete)?;
-        let place = format!("partition {index}, offset {fetch_offset}");
-        check(partition.error).map_err(|failure| failure.about(&place))?;
+        check(partition.error)?;
         let aborted =
             partition.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id));
         let data = partition.records.0.first().cloned().unwrap_or_default();
-        let committed = Committed::new(data, aborted.collect(), offsets);
-        if committed.offsets.is_empty() {
-            return Err(Failure::transient("the broker sends no batch in format 2").about(place));
-        }
-        Ok(committed)
+        Ok(Committed::new(data, aborted.collect(), offsets))
     }
 }
 

@@ -133,13 +133,13 @@ class Serve(Case):
     def test_each_query_sees_the_files_of_its_time(self):
         (self.folder / "other.csv").write_text("x\n1\n")
         connection = self.connect(self.visits("--table=other=other.csv")[1])
-        (self.folder / "visits.csv").write_text("page,seconds\na,1\nb,2\nTotal,3\n")
+        (self.folder / "visits.csv").write_text("Visits\n\npage,seconds\na,1\nb,5\n")
         (self.folder / "other.csv").unlink()
         with connection.cursor() as cursor:
             cursor.execute("SELECT sum(seconds) FROM visits")
             answer = cursor.fetch_arrow_table()
         self.assertEqual(answer.column(0).to_pylist(), [6])
-        self.assertIn(b'line 4 ("Total")', answer.schema.metadata[b"quorate.warnings"])
+        self.assertIn(b'left out as a title or a comment ("Visits")', answer.schema.metadata[b"quorate.warnings"])
         with self.assertRaisesRegex(Error, "no file matches other.csv"):
             self.fetch(connection, "SELECT * FROM other")
 

@@ -55,8 +55,9 @@ class Topics(Case):
         self.fill([{"key": "outer", "value": '{"key":"inner","Time":1}'}])
         done = self.compute("sql", "SELECT key, key_2 FROM t", "--format=csv", self.table)
         self.assertEqual(done.stdout, "key,key_2\nouter,inner\n")
-        self.assertIn('is the column "key_2"', done.stderr)
-        self.assertIn('is the column "Time"', self.compute("sql", "SELECT Time FROM t", self.table).stderr)
+        self.assert_refused('is the column "key_2"', "SELECT key FROM t", self.table)
+        self.assert_refused('is the column "Time"', "SELECT Time FROM t", self.table)
+        self.assertEqual(self.value("SELECT key FROM t", self.table, "--read=same-names=record"), "outer")
 
     def test_a_sample_of_aborted_records_decides_nothing(self):
         store().create_topic(self.name)
@@ -151,6 +152,25 @@ class Topics(Case):
         [deleted] = admin.delete_records([TopicPartition(f"shop.{self.name}", 0, 7)]).values()
         deleted.result(SECONDS)
         self.assertEqual(self.value("SELECT sum(n) FROM t", self.table), 24)
+
+    def test_the_gap_of_a_restore_is_passed_over(self):
+        self.fill(['{"n":1}'] * 10)
+        folder = str(self.folder / "backup")
+        topic = f"topic/shop.{self.name}"
+        store().operate("backup", folder, f"--only={topic}")
+        store().operate("topic", "delete", f"shop.{self.name}")
+        store().operate("restore", folder, f"--only={topic}")
+        producer = store().producer(**{"transactional.id": f"shop.{self.name}"})
+        producer.init_transactions(SECONDS)
+        producer.begin_transaction()
+        producer.produce(f"shop.{self.name}", '{"n":100}')
+        producer.flush(SECONDS)
+        # The committed records end where the gap does.
+        self.assertEqual(self.value("SELECT sum(n) FROM t", self.table), 10)
+        producer.commit_transaction(SECONDS)
+        until(lambda: self.value("SELECT sum(n) FROM t", self.table) == 110, "the transaction", SECONDS)
+        self.assertGreater(self.value('SELECT max("offset") FROM t', self.table), 10**15)
+        self.assertLess(self.offsets_read("n > 0"), 20)
 
     def test_rights_and_names(self):
         self.fill(['{"n":1}'])

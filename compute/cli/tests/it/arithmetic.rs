@@ -3,6 +3,7 @@
 use quorate_dataset::datafusion::prelude::{col, lit};
 
 use crate::data::with_partitions;
+use crate::shell::Shell;
 
 #[test]
 fn no_operator_wraps_around() {
@@ -62,6 +63,26 @@ fn a_sum_of_decimals_does_not_wrap_around() {
     let grouped = |key: &str| cx.sql_as_text(&format!("SELECT sum(d) FROM {rows} GROUP BY {key}")).collect();
     assert!(grouped("v > 0").unwrap_err().to_string().contains("beyond the range"));
     assert_eq!(grouped("v").unwrap()[0].len(), 38);
+}
+
+#[test]
+fn distinct_sums_and_averages_do_not_wrap_around() {
+    let shell = Shell::new(&[]);
+    let query = |select: &str, value: &str| {
+        format!(
+            "SELECT {select} AS x, count(*) AS n FROM (SELECT {value} AS d FROM generate_series(1, 8) AS t(v))"
+        )
+    };
+    let large = |digits: usize| format!("('9' || repeat('0', {}) || v)::DECIMAL({digits}, 0)", digits - 2);
+    let days = "arrow_cast(9000000000000000000 + v * 0, 'Duration(ns)')";
+    let interval = "((v + 2000000000) || ' months')::INTERVAL";
+    for (select, value) in [("sum(DISTINCT d)", &*large(38)), ("sum(d)", &large(76)), ("sum(d)", interval)] {
+        shell.refused("", &query(&format!("count(DISTINCT d || ''), {select}"), value), "beyond the range");
+    }
+    shell.refused("", &query("avg(d)", &large(76)), "too large");
+    assert_eq!(shell.answer("", &query("avg(d)", &large(38))), format!("x,n\n9{}4.5000,8\n", "0".repeat(36)));
+    assert_eq!(shell.answer("", &query("avg(d) = max(d)", days)), "x,n\ntrue,8\n");
+    assert_eq!(shell.answer("", &query("sum(DISTINCT d)", "(v % 3)::DECIMAL(38, 1)")), "x,n\n3.0,8\n");
 }
 
 #[test]

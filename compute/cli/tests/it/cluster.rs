@@ -12,8 +12,12 @@ use tempfile::TempDir;
 
 use crate::data::{folder, names};
 
-/// The path of the `quorate` binary of the main workspace. Cargo first brings it up to date.
+/// The path of the store's program: `QUORATE_TEST_PROGRAM`, or else the `quorate` binary of the main
+/// workspace, which Cargo first brings up to date.
 pub static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
+    if let Some(program) = std::env::var_os("QUORATE_TEST_PROGRAM") {
+        return program.into();
+    }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--bin", "quorate", "--target-dir", "target"]).current_dir(&root);

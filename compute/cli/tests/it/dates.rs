@@ -1,4 +1,4 @@
-//! Dates that are not written as 2026-12-31 compare as dates, or the query gets a warning.
+//! Dates that are not written as 2026-12-31 compare as dates, or the query is refused.
 
 use crate::shell::Shell;
 
@@ -26,7 +26,7 @@ fn dates_that_can_be_read_in_one_way_are_dates() {
 }
 
 #[test]
-fn other_dates_are_ordered_with_a_warning() {
+fn other_dates_are_not_ordered() {
     for (days, remedy) in [
         ("1/3/2026|2/1/2026", "dates=day-first"),
         ("23/11/2026|11/24/2026", "dates=day-first"),
@@ -38,15 +38,80 @@ fn other_dates_are_ordered_with_a_warning() {
         ("Sat, 14 Mar 2026 10:00:00 GMT|Mon, 23 Nov 2026 10:00:00 GMT", "to_date"),
         ("11/23/2026 2:30 PM|3/14/2026 9:00 AM", "to_date"),
     ] {
-        with_days(days).warned("a.csv", LATEST, remedy);
+        with_days(days).refused("a.csv", LATEST, remedy);
     }
     let shell = with_days("14-Mar-26|30-Jan-26");
     assert_eq!(
         shell.answer("a.csv", "SELECT max(to_date(day, '%d-%b-%y')) AS day FROM t"),
         "day\n2026-03-14\n"
     );
-    shell.write("a.json", "{\"day\":\"14 Mar 2026\"}\n{\"day\":\"30 Jan 2026\"}\n");
-    shell.warned("a.json", LATEST, "compared as text");
+}
+
+#[test]
+fn an_ambiguous_date_is_not_compared_with_one_of_another_form() {
+    let shell = with_days("05/03/2026|06/03/2026");
+    let query = "SELECT count(*) AS n FROM t WHERE day = '2026-03-05'";
+    shell.refused("a.csv", query, "dates=day-first");
+    assert_eq!(shell.answer("a.csv dates=day-first", query), "n\n1\n");
+    assert_eq!(shell.answer("a.csv", &query.replace("2026-03-05", "05/03/2026")), "n\n1\n");
+}
+
+fn with_json_days(days: &str) -> Shell {
+    let row = |day| format!("{{\"day\":\"{day}\",\"order\":{{\"day\":\"{day}\"}}}}\n");
+    Shell::new(&[("a.json", &String::from_iter(days.split('|').map(row)))])
+}
+
+#[test]
+fn other_dates_in_json_need_an_option() {
+    let late = "2026-01-30|".repeat(25_000) + "14 Mar 2026";
+    for (days, options) in
+        [("14 Mar 2026|30 Jan 2026", ""), ("14.03.2026|30.01.2026", "dates=day-first"), (&late, "")]
+    {
+        let shell = with_json_days(days);
+        shell.refused("a.json", LATEST, "The option type.day=date");
+        shell.refused("a.json", "SELECT max(t.\"order\"['day']) FROM t", "order.day is text");
+        assert_eq!(shell.answer(&format!("a.json type.day=date {options}"), LATEST), "day\n2026-03-14\n");
+    }
+}
+
+#[test]
+fn times_in_json_compare_as_times() {
+    for (days, latest) in [
+        ("2026-01-05T10:00:00Z|2026-01-05T10:00:00.5Z", "2026-01-05T10:00:00.500Z"),
+        ("2026-01-05T09:00:00|2026-01-05 10:00:00", "2026-01-05T10:00:00"),
+        ("2026-01-05 09:00:00|2026-01-05 10:00:00", "2026-01-05 10:00:00"),
+    ] {
+        assert_eq!(with_json_days(days).answer("a.json", LATEST), format!("day\n{latest}\n"));
+    }
+    let shell = with_json_days("2026-01-05T00:00:00Z|2026-01-05T11:00:00Z|2026-02-01T09:00:00Z");
+    for (condition, count) in [
+        ("day > '2026-01-05 10:00:00'", 2),
+        ("t.\"order\"['day'] > '2026-01-05 10:00:00'", 2),
+        ("day > '2026-01-05T12:00:00+02:00'", 2),
+        ("day <= '2026-01-05'", 1),
+        ("day BETWEEN '2026-01-05 10:00:00' AND '2026-01-05 12:00:00'", 1),
+        ("day IN ('2026-01-05 11:00:00', '2026-02-01T09:00:00Z')", 2),
+        ("day >= '2026-02' AND day <> 'never' AND substr(day, 12, 2) = '09'", 1),
+    ] {
+        let query = format!("SELECT count(*) AS n FROM t WHERE {condition}");
+        assert_eq!(shell.answer("a.json", &query), format!("n\n{count}\n"), "{condition}");
+    }
+    shell.write("b.json", r#"{"a":"2026-01-05T09:00:00","b":"2026-01-05 10:00:00"}"#);
+    assert_eq!(shell.answer("b.json", "SELECT a < b AS x FROM t"), "x\ntrue\n");
+    shell.refused("b.json", "SELECT least(a, b) FROM t", "CAST(… AS TIMESTAMP)");
+}
+
+#[test]
+fn a_cast_of_the_answer_leaves_the_dates_as_they_are() {
+    let shell = with_days("23 Nov 2026|4 Jul 2026");
+    assert_eq!(shell.answer("a.csv", "SELECT max(day)::varchar AS x FROM t"), "x\n2026-11-23\n");
+    assert_eq!(
+        shell.answer("a.csv", "SELECT day::varchar AS x FROM t ORDER BY day LIMIT 1"),
+        "x\n2026-07-04\n"
+    );
+    let query = "SELECT max(day) || '!' AS x FROM t";
+    shell.refused("a.csv", query, "type.day=date");
+    assert_eq!(shell.answer("a.csv type.day=date", query), "x\n2026-11-23!\n");
 }
 
 #[test]
@@ -65,7 +130,7 @@ fn a_late_date_decides_on_the_order_of_all() {
     let shell = with_days(&("01/12/2026|".repeat(80_000) + "23/11/2026"));
     assert_eq!(shell.answer("a.csv", LATEST), "day\n2026-12-01\n");
     assert_eq!(shell.answer("a.csv type.day=text", LATEST), "day\n23/11/2026\n");
-    shell.warned("a.csv dates=month-first", LATEST, "day is text because of \"23/11/2026\"");
+    shell.refused("a.csv dates=month-first", LATEST, "day is text because of \"23/11/2026\"");
 }
 
 #[test]
@@ -93,7 +158,7 @@ fn a_query_that_takes_dates_for_text_gets_their_text() {
         "QUALIFY lag(day) OVER () > '01.02.2026'",
         "AND EXISTS (SELECT 1 FROM t u WHERE u.name = t.name AND t.day > '01.02.2026')",
     ] {
-        shell.warned("a.csv", &format!("SELECT 1 FROM t WHERE day LIKE '%2026' {rest}"), "in day as text");
+        shell.refused("a.csv", &format!("SELECT 1 FROM t WHERE day LIKE '%2026' {rest}"), "in day as text");
     }
 }
 
@@ -125,16 +190,17 @@ fn literals_may_be_written_as_the_file_writes_dates() {
 }
 
 #[test]
-fn dates_are_matched_with_ambiguous_ones_by_their_text() {
+fn dates_are_matched_with_ambiguous_ones_only_with_an_option() {
     let shell = Shell::new(&[("a.csv", "d,e\n31.12.2025,02.03.2026\n02.03.2026,01.02.2026\n")]);
-    for (query, count) in [
-        ("SELECT 1 FROM t a JOIN t b ON a.d = b.e", 1),
-        ("SELECT 1 FROM t WHERE d IN (SELECT e FROM t)", 1),
-        ("SELECT d FROM t UNION SELECT e FROM t", 3),
-    ] {
-        let said = shell.sql("a.csv", &format!("SELECT count(*) AS n FROM ({query})"));
-        assert_eq!(said.output, format!("n\n{count}\n"), "{query}: {said:?}");
+    for (query, count) in
+        [("SELECT 1 FROM t a JOIN t b ON a.d = b.e", 1), ("SELECT 1 FROM t WHERE d IN (SELECT e FROM t)", 1)]
+    {
+        let query = format!("SELECT count(*) AS n FROM ({query})");
+        shell.refused("a.csv", &query, "dates=day-first");
+        assert_eq!(shell.answer("a.csv dates=day-first", &query), format!("n\n{count}\n"));
     }
+    let united = "SELECT count(*) AS n FROM (SELECT d FROM t UNION SELECT e FROM t)";
+    assert_eq!(shell.answer("a.csv", united), "n\n3\n");
 }
 
 #[test]

@@ -50,11 +50,15 @@ fn changed(change: fn(&Path)) -> (String, u32) {
 }
 
 #[test]
-fn files_that_vanish_or_shrink() {
+fn files_that_vanish_or_change() {
     let (error, line) = changed(|file| std::fs::remove_file(file).unwrap());
     assert_tells(&error, "text_file", line, &["/b: No such file"]);
-    let (error, line) = changed(|file| std::fs::write(file, "se").unwrap());
-    assert_tells(&error, "text_file", line, &["/b: became shorter while it was read"]);
+    let shorten = |file: &Path| std::fs::write(file, "se").unwrap();
+    let lengthen = |file: &Path| std::fs::write(file, "another\nlonger text").unwrap();
+    for change in [shorten, lengthen] {
+        let (error, line) = changed(change);
+        assert_tells(&error, "text_file", line, &["/b: it was changed while it was read"]);
+    }
 }
 
 #[test]

@@ -27,6 +27,21 @@ fn folders_are_read_to_any_depth() {
 }
 
 #[test]
+fn rows_are_neither_left_out_nor_read_twice() {
+    let shell = Shell::new(&[("d/a/a.csv", "x\n1\n"), ("old/b.csv", "x\n2\n")]);
+    std::os::unix::fs::symlink("a", shell.path("d/latest")).unwrap();
+    for pattern in ["d/*", "d/*/*.csv"] {
+        assert_eq!(shell.warned(pattern, SUM, "not read: d/latest"), "x\n1\n");
+    }
+    std::os::unix::fs::symlink("../old", shell.path("d/old")).unwrap();
+    shell.refused("d", SUM, "d/old is a link out of its folder");
+    assert_eq!(shell.warned("d/*", SUM, "not read: d/latest"), "x\n3\n");
+    shell.write("old/late/c.json", "{\"x\":4}");
+    shell.refused("old", SUM, "files of several formats");
+    assert_eq!(shell.warned("old format=csv", SUM, "not read: old/late/c.json"), "x\n2\n");
+}
+
+#[test]
 fn pictures_below_a_folder_of_text_are_left_out() {
     let shell = Shell::new(&[("d/a.md", "one\n"), ("d/more/b.txt", "one\n")]);
     shell.write("d/more/c.png", b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR");

@@ -71,3 +71,32 @@ fn copy_replaces_and_adds_only_if_it_is_told_to() {
         "COPY cannot write NaN as JSON",
     );
 }
+
+#[test]
+fn a_failed_copy_or_insert_leaves_no_rows() {
+    let shell = Shell::new(&[("keep.csv", "v\n1\n"), ("old/a.csv", "v\n1\n")]);
+    let rows = "SELECT value + 0 / (200000 - value) AS v FROM generate_series(1, 200000)";
+    for statement in [
+        format!("COPY ({rows}) TO 'new.csv'"),
+        format!("COPY ({rows}) TO 'new/' STORED AS CSV"),
+        format!("COPY ({rows}) TO 'keep.csv' OPTIONS ('overwrite' 'true')"),
+        format!("COPY ({rows}) TO 'old/' STORED AS CSV OPTIONS ('append' 'true')"),
+        format!("CREATE EXTERNAL TABLE u (v BIGINT) STORED AS CSV LOCATION 'old/'; INSERT INTO u {rows}"),
+    ] {
+        shell.refused("", &statement, "Divide by zero");
+        assert!(!shell.path("new.csv").exists() && !shell.path("new").exists(), "{statement}");
+        assert!(shell.read("keep.csv") == "v\n1\n", "{statement}");
+        assert_eq!(shell.answer("old", "SELECT count(*) AS n FROM t"), "n\n1\n", "{statement}");
+    }
+}
+
+#[test]
+fn a_copy_that_runs_again_for_a_late_value_writes_each_row_once() {
+    let rows = format!("v,note\n{}0.5,\n", "1,some text to fill the sample\n".repeat(50_000));
+    let shell = Shell::new(&[("a.csv", &rows)]);
+    shell.answer(
+        "a.csv",
+        "COPY (SELECT v, v > 0.7 AS _is_one FROM t) TO 'out/' STORED AS CSV PARTITIONED BY (_is_one)",
+    );
+    assert_eq!(shell.answer("out/*", "SELECT sum(v) AS v FROM t"), "v\n50000.5\n");
+}

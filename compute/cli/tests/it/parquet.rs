@@ -117,7 +117,7 @@ fn files_that_differ_are_united() {
         "none\ntrue\n"
     );
     with_files(&["SELECT [1] AS n", "SELECT 1 AS n"]).refused("d", ALL, "d/1.parquet: n is Int64, but List");
-    with_files(&["SELECT 9 AS n", "SELECT '10' AS n"]).warned("d", "SELECT max(n) FROM t", "n is text");
+    with_files(&["SELECT 9 AS n", "SELECT '10' AS n"]).refused("d", "SELECT max(n) FROM t", "n is text");
 }
 
 #[test]

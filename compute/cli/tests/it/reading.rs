@@ -9,6 +9,7 @@ use quorate_dataset::{Context, Error, Text};
 
 use crate::data::{CONTEXTS, below, folder, with_partitions};
 use crate::examples::{compute, printed};
+use crate::shell::Shell;
 
 /// Returns the rows of a query's answer as text, with tabs between the values.
 fn answer(cx: &Context, query: &str) -> Result<Vec<String>, Error> {
@@ -272,4 +273,13 @@ fn schema_tells_what_was_found_out() {
     let refused = compute(&["schema", &below(&folder, "a.csv"), "--read", "color=red"]);
     let error = String::from_utf8(refused.stderr).unwrap();
     assert!(error.contains("there is no option color"), "{error}");
+}
+
+#[test]
+fn each_query_reads_the_whole_of_the_current_file() {
+    let shell = Shell::new(&[("a.csv", "x\n1\n")]);
+    let script = "SELECT sum(x) AS x FROM t; \
+        COPY (SELECT 5 AS y, 7 AS x) TO 'a.csv' OPTIONS ('overwrite' 'true'); SELECT sum(x) AS x FROM t; \
+        COPY (SELECT 8 AS x, 60 AS y) TO 'a.csv' OPTIONS ('overwrite' 'true'); SELECT sum(x) AS x FROM t";
+    assert_eq!(shell.answer("a.csv", script), "x\n1\ncount\n1\nx\n7\ncount\n1\nx\n8\n");
 }

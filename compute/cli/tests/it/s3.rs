@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
+use std::process::Stdio;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::bucket::{Bucket, Fault, disturb};
-use crate::cluster::{Cluster, Gate, wait_until};
+use crate::cluster::{Cluster, Gate, wait_for_output, wait_until};
 use crate::data::{below, folder, names, with_partitions};
 
 fn start() -> (Cluster, Bucket) {
@@ -325,7 +326,7 @@ fn jobs_that_write_keys_leave_no_files() {
 }
 
 #[test]
-fn odd_keys_fail_no_job() {
+fn odd_keys_fail_only_a_job_that_should_read_them() {
     let (cluster, bucket) = start();
     for key in ["m/a.csv", "dbl/a.csv", "deep/a.csv", "deep/y=1/b.csv"] {
         bucket.put(key, "x\n1\n");
@@ -333,14 +334,14 @@ fn odd_keys_fail_no_job() {
     ["m/sub_%24folder%24", "deep/y=1", "dbl//b.csv", "dbl/tab%09.log"]
         .into_iter()
         .for_each(|key| bucket.put_odd(key));
-    for (pattern, sum, warning) in
-        [("m", 1, ""), ("dbl/a*.csv", 1, ""), ("dbl", 1, "not read: s3://data/dbl//, "), ("deep", 2, "")]
-    {
+    let error = cluster.error(&["sql", "SELECT sum(x) FROM t", "--table", "t=s3://data/dbl"]);
+    assert!(error.contains("s3://data/dbl/") && error.contains("is not a valid path"), "{error}");
+    for (pattern, sum) in [("m", 1), ("dbl/a*.csv", 1), ("deep", 2)] {
         let table = format!("t=s3://data/{pattern}");
         let output = cluster.run(&["sql", "SELECT sum(x) AS x FROM t", "--table", &table, "--format", "csv"]);
         let errors = String::from_utf8_lossy(&output.stderr);
         assert_eq!(String::from_utf8_lossy(&output.stdout), format!("x\n{sum}\n"), "{errors}");
-        assert!(errors.contains(warning) && errors.is_empty() == warning.is_empty(), "{errors}");
+        assert!(errors.is_empty(), "{errors}");
     }
 }
 
@@ -361,6 +362,39 @@ fn one_file_is_written_with_and_without_renames() {
         );
         assert_eq!(bucket.texts("out"), BTreeMap::from([("a.csv".into(), "x\n1\n".into())]));
     }
+}
+
+#[test]
+fn copy_writes_files_and_folders_with_and_without_renames() {
+    for fault in [None, Some(Fault::AnswersRenames("501 Not Implemented"))] {
+        let (mut cluster, bucket) = start();
+        fault.map(|fault| disturb(&mut cluster, fault));
+        let script = "COPY (SELECT 1 AS x) TO 's3://data/one/a.csv'; \
+            COPY (SELECT 2 AS x) TO 's3://data/one/a.csv' OPTIONS ('overwrite' 'true'); \
+            COPY (SELECT 1 AS x, 1 AS y) TO 's3://data/all/' STORED AS CSV PARTITIONED BY (y); \
+            COPY (SELECT 2 AS x, 2 AS y) TO 's3://data/all/' STORED AS CSV PARTITIONED BY (y) OPTIONS ('append' 'true')";
+        cluster.printed(&["sql", script]);
+        assert_eq!(bucket.texts("one"), BTreeMap::from([("a.csv".into(), "x\n2\n".into())]));
+        let query = ["sql", "SELECT sum(x * y) AS s FROM t", "--table", "t=s3://data/all", "--format", "csv"];
+        assert_eq!(cluster.printed(&query), "s\n5\n");
+    }
+}
+
+#[test]
+fn a_job_does_not_read_two_versions_of_an_object() {
+    let (mut cluster, bucket) = start();
+    add_processes(&mut cluster, &[], 1);
+    bucket.put("in", "old\n".repeat(1000));
+    let gate = Gate::new();
+    let mut job = cluster.command(&["mapreduce", "--cluster", "--input", "s3://data/in", "--reduce", "cat"]);
+    job.args(["--partitions", "2", "--output", "s3://data/out", "--map", &gate.command(0)]);
+    let client = job.stderr(Stdio::piped()).spawn().unwrap();
+    // The executor runs one task at a time.
+    wait_until("the first task has read its half", || gate.has(1, 0));
+    bucket.put("in", "new\n".repeat(1000));
+    gate.open();
+    let errors = String::from_utf8(wait_for_output(client).stderr).unwrap();
+    assert!(errors.contains("s3://data/in: it was changed while it was read"), "{errors}");
 }
 
 #[test]

@@ -1,5 +1,8 @@
 //! A cluster with a secret refuses clients that lack it.
 
+use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
+
 use ballista_core::client::BallistaClient;
 use ballista_core::serde::protobuf::PollWorkParams;
 use ballista_core::serde::protobuf::scheduler_grpc_client::SchedulerGrpcClient;
@@ -7,7 +10,8 @@ use ballista_core::serde::scheduler::PartitionId;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::cluster::{Cluster, wait_until};
+use crate::cluster::{Cluster, Gate, wait_until};
+use crate::data::names;
 use crate::shell::Shell;
 
 const VARIABLE: &str = "QUORATE_COMPUTE_SECRET_FILE";
@@ -123,15 +127,49 @@ fn the_ports_answer_no_stranger() {
 }
 
 #[test]
-fn an_open_port_is_said_at_the_start() {
+fn beyond_loopback_a_secret_is_required() {
     let files = files();
     for role in ["scheduler", "executor"] {
-        // The warning about authentication is printed first. The missing certificate then ends the process
-        // before it listens or connects.
-        let warns = |flags: &[&str]| {
-            files.run(&[&[role, "--cacert", "missing"], flags].concat()).errors.contains("no authentication")
+        // The missing certificate ends a process that is not refused, before it listens or connects.
+        let is_refused = |flags: &[&str]| {
+            let said = files.run(&[&[role, "--cacert", "missing"], flags].concat());
+            assert_ne!(
+                said.errors.contains("give --secret-file"),
+                said.errors.contains("missing"),
+                "{said:?}"
+            );
+            said.errors.contains("give --secret-file")
         };
-        assert!(warns(&["--host", "0.0.0.0"]));
-        assert!(!warns(&[]) && !warns(&["--host", "0.0.0.0", "--secret-file", "ours"]));
+        let store = ["--endpoints", "http://0.0.0.0:1"];
+        assert!(is_refused(&["--host", "0.0.0.0"]) && is_refused(&store));
+        assert!(!is_refused(&[]) && !is_refused(&["--host", "0.0.0.0", "--secret-file", "ours"]));
+        assert!(!is_refused(&[&store[..], &["--user", "ada:password"]].concat()));
     }
+}
+
+#[test]
+fn the_temporary_folders_of_a_job_are_private_and_those_of_a_killed_client_are_removed() {
+    let files = files();
+    files.write("scratch/other", "");
+    let scratch = path(&files, "scratch");
+    let mut cluster = Cluster::without_processes(env!("CARGO_BIN_EXE_quorate-compute").into());
+    cluster.start_scheduler(&["--folder", &scratch]);
+    cluster.add_executor(&["--allow-commands"]);
+    let gate = Gate::new();
+    let input = path(&files, "in");
+    let job =
+        ["mapreduce", "--cluster", "--input", &input, "--reduce", "cat", "--scratch", &scratch, "--map"];
+    let mut client = cluster.command(&job).arg(gate.command(0)).stderr(Stdio::null()).spawn().unwrap();
+    wait_until("the job runs", || gate.has(1, 0));
+    client.kill().and_then(|()| client.wait()).unwrap();
+    let folders = || Vec::from_iter(names(scratch.as_ref()).into_iter().filter(|name| name != "other"));
+    assert_eq!(folders().len(), 2);
+    for name in folders() {
+        let mode = files.path("scratch").join(&name).metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o077, 0, "{name}");
+    }
+    gate.open();
+    wait_until("the job is done", || cluster.printed(&["jobs"]).contains("done"));
+    assert_eq!(cluster.printed(&[&job[..], &["cat"]].concat()), "a b a\n");
+    assert_eq!(folders(), [""; 0]);
 }

@@ -218,7 +218,13 @@ fn keys_are_read_at_one_revision_and_written() {
         let query = ["sql", count, "--table", "t=keys:/in/", "--output-keys", "/out/"];
         cluster.printed(&[&query[..], place].concat());
         assert_eq!(cluster.store(&["get", "--prefix", "/out/"]), "/out/x\n1\n/out/y\n2\n");
+        assert!(cluster.error(&[&query[..], place].concat()).contains("/out/ has keys already"));
+        cluster.printed(&[&query[..], place, &["--merge-keys"]].concat());
         cluster.store(&["del", "--prefix", "/out/"]);
+        let twice =
+            ["sql", "SELECT value % 150, value FROM generate_series(1, 151)", "--output-keys", "/out/"];
+        assert!(cluster.error(&[&twice[..], place].concat()).contains("the key \"1\" twice"));
+        assert_eq!(cluster.store(&["get", "--prefix", "/out/"]), "");
         let copy = ["mapreduce", "--input", "keys:/in/", "--map", "cat", "--reduce", "cat"];
         let mut lines: Vec<String> =
             cluster.printed(&[&copy[..], place].concat()).lines().map(str::to_owned).collect();

@@ -1,4 +1,4 @@
-//! A row that holds the sum of the rows above it gets a warning that names its line.
+//! A row that holds the sum of the rows above it is refused with its line, unless an option keeps it.
 
 use std::io::Write;
 
@@ -11,7 +11,7 @@ const SUM: &str = "SELECT sum(amount) AS s FROM t";
 
 #[test]
 fn a_total_is_named() {
-    for (rest, warning) in [
+    for (rest, cause) in [
         ("Total,,30.5\n", "a.csv: line 4 (\"Total\") holds the sum"),
         (",GRAND TOTAL:,30.5\n\n", "line 4 (\"GRAND TOTAL:\")"),
         ("2026,Total,30.5\n", "line 4 (\"Total\")"),
@@ -22,7 +22,7 @@ fn a_total_is_named() {
     ] {
         let shell =
             Shell::new(&[("a.csv", &format!("region,town,amount\nNorth,York,10\nNorth,Hull,20.5\n{rest}"))]);
-        shell.warned("a.csv", SUM, warning);
+        shell.refused("a.csv", SUM, cause);
     }
 }
 
@@ -41,7 +41,12 @@ fn a_total_beyond_the_sample_is_named() {
     let shell = Shell::new(&[("a.csv", &text)]);
     shell.write("a.csv.gz", zipped.finish().unwrap());
     for file in ["a.csv", "a.csv.gz"] {
-        assert_eq!(shell.warned(file, SUM, "line 60002 (\"Total\")"), "s\n240000\n");
+        shell.refused(file, SUM, "line 60002 (\"Total\")");
+    }
+    assert_eq!(shell.answer("a.csv totals=keep", &format!("{SUM} WHERE item <> 'Total'")), "s\n120000\n");
+    for label in ["Total of 2026", ""] {
+        shell.write("a.csv", text.replace("Total", label));
+        shell.refused("a.csv", SUM, "totals=keep");
     }
 }
 
@@ -50,7 +55,7 @@ fn a_total_in_json_is_named() {
     let row = |item: &str, amount: u32| format!("{{\"item\":{item},\"amount\":{amount}}}\n");
     for (count, label) in [(2, "\"Total\""), (2, "null"), (2, r#""\u5408\u8a08""#), (60_000, "\"Total\"")] {
         let rows = row("\"some text to fill the sample\"", 2).repeat(count as usize) + &row(label, 2 * count);
-        Shell::new(&[("a.json", &rows)]).warned("a.json", SUM, &format!("a.json: line {} ", count + 1));
+        Shell::new(&[("a.json", &rows)]).refused("a.json", SUM, &format!("a.json: line {} ", count + 1));
     }
     Shell::new(&[("a.json", &(row("\"BP\"", 20) + &row("\"Total\"", 25)))]).answer("a.json", SUM);
 }

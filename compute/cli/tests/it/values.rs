@@ -1,5 +1,5 @@
 //! Tests of how the values in text files are interpreted. A query must either read a value as its author
-//! meant it, or print a message that says what is wrong.
+//! meant it, or fail with a message that says what is wrong.
 
 use crate::shell::Shell;
 
@@ -63,7 +63,7 @@ fn a_long_integer_keeps_its_digits() {
 }
 
 #[test]
-fn a_double_rounds_no_value_without_a_warning() {
+fn a_double_rounds_no_value_without_an_option() {
     let distinct = "SELECT count(DISTINCT x) AS n FROM t";
     let late = "2.5e0,some text to fill the sample\n".repeat(40_000) + "9007199254740993e0,\n";
     for (rows, value) in [
@@ -74,12 +74,13 @@ fn a_double_rounds_no_value_without_a_warning() {
         (&late, "9007199254740993e0"),
     ] {
         let shell = Shell::new(&[("a.csv", &format!("x,note\n{rows}"))]);
-        shell.warned("a.csv", distinct, &format!("\"{value}\" in a.csv"));
+        shell.refused("a.csv", distinct, &format!("\"{value}\" in a.csv"));
         shell.answer("a.csv type.x=text", distinct);
+        shell.answer("a.csv type.x=double", distinct);
         shell.answer("a.csv", "SELECT count(note) FROM t");
     }
     let shell = Shell::new(&[("a.json", "{\"x\":[{\"y\":1.00000000000000000001e3}]}\n")]);
-    shell.warned("a.json", ALL, "has more digits than a double holds");
+    shell.refused("a.json", ALL, "has more digits than a double holds");
 }
 
 #[test]
@@ -164,22 +165,24 @@ fn two_tables_with_semicolons_are_not_one_column() {
 }
 
 #[test]
-fn a_guess_at_the_header_is_said() {
+fn a_doubtful_header_needs_an_option() {
     let shell = Shell::new(&[
         ("years.csv", "item,2026\na,5\n"),
         ("pandas.csv", ",0\n0,1.5\n"),
         ("words.tsv", "Ada\tYork\nBob\tBath\n"),
+        ("words.csv", "Ada,York\nBob,Bath\nCy,York\n"),
         ("two.csv", "a,b\n1,2\n3,4\n\nc,d,e\n5,6,7\n8,9,10\n11,12,13\n"),
     ]);
-    for file in ["years.csv", "pandas.csv"] {
-        shell.warned(file, ALL, "line 1 is taken for a row, although it may be the header");
+    for (file, rows) in [("years.csv", 1), ("pandas.csv", 1), ("words.tsv", 1), ("words.csv", 2)] {
+        let count = "SELECT count(*) AS n FROM t";
+        shell.refused(file, count, "may be a row or the header. The option header");
+        assert_eq!(shell.answer(&format!("{file} header=yes"), count), format!("n\n{rows}\n"));
     }
-    shell.warned("words.tsv", "SELECT count(*) FROM t", "the first line is taken for the header");
     shell.refused("two.csv", ALL, "line 5: there are 3 fields instead of 2");
     let declared = |columns: &str| {
         format!("CREATE EXTERNAL TABLE u ({columns}) STORED AS CSV LOCATION 'words.tsv'; SELECT * FROM u")
     };
-    shell.warned("", &declared("name TEXT, town TEXT"), "line 1 has none of the declared names");
+    shell.refused("", &declared("name TEXT, town TEXT"), "line 1 has none of the declared names");
     shell.refused("", &declared("york TEXT, other TEXT"), "York is declared at another place");
 }
 
@@ -199,7 +202,7 @@ fn times_with_different_offsets_are_instants() {
 }
 
 #[test]
-fn ordering_numbers_as_text_warns() {
+fn numbers_are_not_ordered_as_text() {
     let shell = Shell::new(&[
         (
             "a.csv",
@@ -218,22 +221,74 @@ fn ordering_numbers_as_text_warns() {
         "SELECT rank() OVER (ORDER BY price) FROM t",
         "SELECT p FROM (SELECT price AS p FROM t GROUP BY 1) AS renamed ORDER BY 1",
         "SELECT a.town FROM t a JOIN t b USING (price)",
+        "SELECT 1 FROM t WHERE EXISTS (SELECT 1 FROM t u WHERE u.town = t.town AND t.price > '20')",
     ] {
-        shell.warned(
+        shell.refused(
             "a.csv",
             query,
-            "price is text because of \"NA\" in a.csv, line 3, so it is ordered and compared as text",
+            "price is text because of \"NA\" in a.csv, line 3, so it would be ordered and compared as text",
         );
     }
     shell.answer(
         "a.csv",
         "SELECT price FROM t WHERE price <> 'NA' ORDER BY town, zip, month, TRY_CAST(price AS DOUBLE)",
     );
+    shell.refused("a.csv", "SELECT town FROM t WHERE price > 20", "price is text because of \"NA\"");
     shell.answer("a.csv type.price=text", "SELECT max(price) FROM t");
-    shell.warned("comma.csv", "SELECT max(price) FROM t", "The option decimal=,");
+    shell.refused("comma.csv", "SELECT max(price) FROM t", "The option decimal=,");
     shell.write("thousands.csv", "price\n\"1,200\"\n950\n");
-    shell.warned("thousands.csv", "SELECT max(price) FROM t", "If its commas divide thousands");
-    shell.warned("a.json", "SELECT max(price) FROM t", "price is text");
+    shell.refused("thousands.csv", "SELECT max(price) FROM t", "If its commas divide thousands");
+    shell.refused("a.json", "SELECT max(price) FROM t", "price is text");
+}
+
+#[test]
+fn codes_and_ids_are_ordered_and_joined_without_an_option() {
+    let codes = format!("zip,note\n01234,\n{}", "54321,some text to fill the sample\n".repeat(40_000));
+    let shell = Shell::new(&[
+        ("a.csv", &codes),
+        ("late.csv", &format!("{codes}999,\n")),
+        ("a.json", "{\"id\":\"9\",\"ip\":\"10.0.0.1\"}\n{\"id\":\"10\",\"ip\":\"10.0.0.2\"}\n"),
+    ]);
+    assert_eq!(shell.answer("a.csv", "SELECT max(zip) AS x FROM t"), "x\n54321\n");
+    shell.refused("late.csv", "SELECT max(zip) AS x FROM t", "type.zip=text");
+    let query = "SELECT id FROM t a JOIN t b USING (id, ip) ORDER BY CAST(id AS BIGINT)";
+    assert_eq!(shell.answer("a.json", query), "id\n9\n10\n");
+}
+
+#[test]
+fn versions_are_not_fractions() {
+    let late = "1.10,some text to fill the sample\n".repeat(40_000) + "1.1,\n";
+    for (name, rows) in
+        [("x", "1.1,\n1.10,\n"), ("python", "3.9,\n3.10,\n"), ("app_version", "1.9,\n1.11,\n"), ("x", &late)]
+    {
+        let shell = Shell::new(&[("a.csv", &format!("{name},note\n{rows}"))]);
+        assert_eq!(shell.answer("a.csv", &format!("SELECT count(DISTINCT {name}) AS n FROM t")), "n\n2\n");
+        for query in
+            [format!("SELECT max({name}) FROM t"), format!("SELECT 1 FROM t WHERE {name} = 1.10 LIMIT 99999")]
+        {
+            shell.refused("a.csv", &query, &format!("type.{name}=double"));
+        }
+    }
+    let shell = Shell::new(&[("a.csv", "v,price,x\n1.9,1.1,9.5\n1.10,1.10,100.10\n1.1,1.9,100.1\n")]);
+    let latest = "SELECT v FROM t ORDER BY string_to_array(v, '.')::INT[] DESC LIMIT 1";
+    assert_eq!(shell.answer("a.csv", latest), "v\n1.10\n");
+    let numbers = "SELECT count(DISTINCT price) AS a, count(DISTINCT x) AS b, sum(x) AS c FROM t";
+    assert_eq!(shell.answer("a.csv", numbers), "a,b,c\n2,2,209.70\n");
+    assert_eq!(shell.answer("a.csv type.v=double", "SELECT max(v) AS v FROM t"), "v\n1.9\n");
+}
+
+#[test]
+fn a_misspelt_option_or_location_gives_no_answer() {
+    let shell = Shell::new(&[("a.csv", "zip\n01234\n")]);
+    shell.refused("a.csv u:header=no", ALL, "--read names the table u");
+    let create =
+        |rest: &str| format!("CREATE EXTERNAL TABLE t (zip INT) STORED AS CSV LOCATION {rest}; {ALL}");
+    shell.refused("", &create("'b.csv'"), "no file matches b.csv");
+    shell.refused("", &create("'a.csv' OPTIONS ('null_regex' 'NA')"), "OPTIONS ('reader' 'datafusion')");
+    assert_eq!(
+        shell.answer("", &create("'a.csv' OPTIONS ('null_regex' 'NA', 'reader' 'datafusion')")),
+        "zip\n1234\n"
+    );
 }
 
 #[test]
@@ -251,10 +306,8 @@ fn no_line_is_dropped_without_a_word() {
         "name,town,phone\nAda,York,01904 1\nBob,Bath,01225 2\nCy,Ely,01353 3\n"
     );
     shell.refused("gain.csv", ALL, "gain.csv, line 4: there are 3 fields instead of 2. If the table begins in line 4, use the option skip=3");
-    assert_eq!(
-        shell.warned("hash.csv", ALL, "line 1 is taken for the header"),
-        "name,town\nAda,York\nBob,Bath\n"
-    );
+    shell.refused("hash.csv", ALL, "line 1 may be the header or a comment");
+    assert_eq!(shell.answer("hash.csv header=yes", ALL), "name,town\nAda,York\nBob,Bath\n");
     let warning = "title.csv: lines 1 to 2 are left out as a title or a comment (\"Sales\")";
     assert_eq!(shell.warned("title.csv", ALL, warning), "id,x\n1,2\n");
     assert!(shell.run(&["schema", "title.csv"]).output.contains(warning));
@@ -271,6 +324,9 @@ fn no_line_is_dropped_without_a_word() {
         "n\n50000\n"
     );
     assert_eq!(shell.answer("gap.csv empty-rows=keep", count), "n\n50001\n");
+    shell.write("gap.csv", "a,b\n1,2\n,\n3,4\n");
+    shell.refused("gap.csv", count, "the first in line 3. The option empty-rows=skip");
+    assert_eq!(shell.answer("gap.csv empty-rows=skip", count), "n\n2\n");
 }
 
 #[test]
@@ -342,6 +398,7 @@ fn tsv_has_columns_and_lines() {
     assert_eq!(shell.answer("a.tsv", "SELECT min(name) AS a, sum(size) AS b FROM t"), "a,b\n\"Ada, B\",12\n");
     assert_eq!(shell.answer("a.tsv", "SELECT count(line) AS n FROM t"), "n\n3\n");
     assert_eq!(shell.warned("ragged.tsv", "SELECT count(line) AS n FROM t", "lines, not columns"), "n\n3\n");
+    shell.refused("ragged.tsv", "SELECT count(*) FROM t", "The option format=text");
     shell.refused("ragged.tsv", "SELECT a FROM t", "ragged.tsv, line 2: there are 1 fields instead of 2");
 }
 

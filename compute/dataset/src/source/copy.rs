@@ -1,20 +1,25 @@
-//! Safety checks for the SQL statement `COPY … TO`. Without these checks, DataFusion would silently replace
-//! an existing file, add files to a folder that is not empty, and write NaN into JSON as null.
+//! Runs the SQL statements that write files: `COPY … TO` and `INSERT`. By itself, DataFusion would silently
+//! replace an existing file, add files to a folder that is not empty, write NaN into JSON as null, and leave
+//! a part of the rows when it fails.
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::datasource::listing::ListingTableUrl;
-use datafusion::error::Result;
-use datafusion::logical_expr::dml::CopyTo;
+use datafusion::catalog::TableProvider;
+use datafusion::dataframe::DataFrame;
+use datafusion::datasource::listing::{ListingTable, ListingTableConfig, ListingTableUrl};
+use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::logical_expr::dml::{CopyTo, DmlStatement};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::Statement;
-use quorate_filesystem::{is_in_bucket, names_in, size};
+use quorate_filesystem::{Staged, is_in_bucket, names_in, size};
 
 use crate::checked::Checked;
 use crate::error::{Error, unreadable};
+use crate::source::external::Declared;
 use crate::source::inputs::blocking;
 
 /// Whether the options of a `COPY` statement allow it to replace a file, or to add files to a folder.
@@ -46,30 +51,85 @@ pub fn take_options(statement: &mut Statement) -> Result<Allowed> {
     Ok(Allowed { overwrite: take("overwrite")?, append: take("append")? })
 }
 
-/// Returns an error if the plan copies to an existing file or a non-empty folder, unless `allowed` permits
-/// that. Otherwise returns the plan. If the plan writes JSON, a check is added that all numbers are finite.
-pub async fn guarded(plan: LogicalPlan, allowed: Allowed) -> Result<LogicalPlan> {
-    if !matches!(plan, LogicalPlan::Copy(_) | LogicalPlan::Analyze(_)) {
-        return Ok(plan);
-    }
-    let guard = move |node| {
-        let LogicalPlan::Copy(copy) = node else { return Ok(Transformed::no(node)) };
-        let failed = |cause: io::Error| Error::Output {
-            path: copy.output_url.clone().into(),
-            cause: cause.to_string(),
-        };
-        // Parse the target as a URL, as DataFusion does, to check the path that it will really write to.
-        let url = ListingTableUrl::parse(&copy.output_url)?;
-        if url.get_glob().is_some() {
-            return Err(
-                failed(io::Error::other("COPY cannot write a name with *, ? or [; --output can")).into()
-            );
-        }
-        let root = if url.scheme() == "file" { "/".to_owned() } else { url.object_store().to_string() };
-        check(&Path::new(&root).join(url.prefix().as_ref()), allowed).map_err(failed)?;
-        Ok(Transformed::yes(LogicalPlan::Copy(with_finite_numbers(copy)?)))
+/// Runs a statement that writes files, and returns its answer. The files appear only if it succeeds. Any
+/// other plan is left to DataFusion.
+pub async fn execute(session: &SessionContext, plan: LogicalPlan, allowed: Allowed) -> Result<DataFrame> {
+    let statement = if let LogicalPlan::Analyze(analyze) = &plan { &*analyze.input } else { &plan };
+    let redirected = match statement.clone() {
+        LogicalPlan::Copy(copy) => Some(redirect_copy(copy, allowed).await?),
+        LogicalPlan::Dml(insert) => redirect_insert(session, insert).await?,
+        _ => None,
     };
-    blocking(move || Ok(plan.transform_down(guard)?.data)).await
+    let Some((statement, output)) = redirected else { return session.execute_logical_plan(plan).await };
+    let plan = match plan {
+        LogicalPlan::Analyze(mut analyze) => {
+            analyze.input = Arc::new(statement);
+            LogicalPlan::Analyze(analyze)
+        }
+        _ => statement,
+    };
+    let answer = session.execute_logical_plan(plan).await?.collect().await?;
+    let Output { path, staged, .. } = output;
+    blocking(move || staged.publish(allowed.overwrite).map_err(|error| failed(&path, error))).await?;
+    session.read_batches(answer)
+}
+
+struct Output {
+    path: PathBuf,
+    staged: Staged,
+    /// Where DataFusion is to write.
+    url: String,
+}
+
+impl Output {
+    /// Checks the target, unless it is a table's folder, and creates the hidden folder for it.
+    async fn stage(target: &ListingTableUrl, allowed: Option<Allowed>) -> Result<Self> {
+        let root = if target.scheme() == "file" { "/".to_owned() } else { target.object_store().to_string() };
+        let path = Path::new(&root).join(target.prefix().as_ref());
+        if target.get_glob().is_some() {
+            return Err(failed(
+                &path,
+                io::Error::other("COPY cannot write a name with *, ? or [; --output can"),
+            ));
+        }
+        let slash = if target.is_collection() { "/" } else { "" };
+        let stage = move |path: &Path| {
+            allowed.map_or(Ok(()), |allowed| check(path, allowed))?;
+            let staged = Staged::new(path)?;
+            let url = quorate_filesystem::url(&staged.path())? + slash;
+            Ok(Output { path: path.to_owned(), staged, url })
+        };
+        blocking(move || stage(&path).map_err(|error| failed(&path, error))).await
+    }
+}
+
+fn failed(path: &Path, cause: io::Error) -> DataFusionError {
+    Error::Output { path: path.to_owned(), cause: cause.to_string() }.into()
+}
+
+async fn redirect_copy(copy: CopyTo, allowed: Allowed) -> Result<(LogicalPlan, Output)> {
+    // Parse the target as a URL, as DataFusion does, to check the path that it would really write to.
+    let output = Output::stage(&ListingTableUrl::parse(&copy.output_url)?, Some(allowed)).await?;
+    let copy = CopyTo { output_url: output.url.clone(), ..with_finite_numbers(copy)? };
+    Ok((LogicalPlan::Copy(copy), output))
+}
+
+/// Returns `None` if the table is not a folder of files.
+async fn redirect_insert(
+    session: &SessionContext,
+    insert: DmlStatement,
+) -> Result<Option<(LogicalPlan, Output)>> {
+    let mut table = source_as_provider(&insert.target)?;
+    if let Some(declared) = table.downcast_ref::<Declared>() {
+        table = declared.for_writing(&session.state()).await?;
+    }
+    let Some(files) = table.downcast_ref::<ListingTable>() else { return Ok(None) };
+    let Some(folder) = files.table_paths().first().filter(|url| url.is_collection()) else { return Ok(None) };
+    let output = Output::stage(folder, None).await?;
+    let config = ListingTableConfig::new(ListingTableUrl::parse(&output.url)?);
+    let config = config.with_listing_options(files.options().clone()).with_schema(files.schema());
+    let target = provider_as_source(Arc::new(ListingTable::try_new(config)?));
+    Ok(Some((LogicalPlan::Dml(DmlStatement { target, ..insert }), output)))
 }
 
 fn check(path: &Path, allowed: Allowed) -> io::Result<()> {

@@ -68,9 +68,10 @@ fn cast_to_date(expression: &Expr) -> Option<&Expr> {
 }
 
 /// Counts the places where a plan converts a date to text, parses a date with a format, or casts text to a
-/// date although it is not one.
+/// date although it is not one. A cast that only gives a column of the answer its type does not count.
 pub fn count_uses_as_text(plan: &LogicalPlan, columns: &[&ColumnLayout]) -> Result<usize> {
     let mut count = 0;
+    let answer = select_list(plan);
     plan.apply_with_subqueries(|node| {
         let schema = merge_schema(&node.inputs());
         let is_date = |operand: &Expr| operand.get_type(&schema).is_ok_and(|it| it == DataType::Date32);
@@ -83,13 +84,32 @@ pub fn count_uses_as_text(plan: &LogicalPlan, columns: &[&ColumnLayout]) -> Resu
             _ => cast_to_date(part).is_some_and(|text| has_other_text(node, text, columns)),
         };
         node.apply_expressions(|expression| {
+            let whole = if let Expr::Alias(alias) = expression { &*alias.expr } else { expression };
+            let is_printed = std::ptr::eq(node, answer)
+                && matches!(node, LogicalPlan::Projection(_))
+                && matches!(whole, Expr::Cast(cast) if cast.field.data_type().is_string());
             expression.apply(|part| {
-                count += usize::from(is_use(part));
+                count += usize::from(is_use(part) && !(is_printed && std::ptr::eq(part, whole)));
                 Ok(TreeNodeRecursion::Continue)
             })
         })
     })?;
     Ok(count)
+}
+
+/// Returns the node that computes the columns of a statement's answer.
+fn select_list(plan: &LogicalPlan) -> &LogicalPlan {
+    let passes_on = match plan {
+        LogicalPlan::Projection(projection) => projection.expr.iter().all(|it| matches!(it, Expr::Column(_))),
+        LogicalPlan::Sort(_) | LogicalPlan::Limit(_) | LogicalPlan::Distinct(_) | LogicalPlan::Copy(_) => {
+            true
+        }
+        _ => false,
+    };
+    match plan.inputs()[..] {
+        [input] if passes_on => select_list(input),
+        _ => plan,
+    }
 }
 
 /// Returns true if a literal or a column is known to have text that CAST does not take for a date. A literal

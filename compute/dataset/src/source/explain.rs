@@ -6,7 +6,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{Expr, visit_expressions_mut};
-use quorate_reader::{ColumnLayout, looks_like_date};
+use quorate_reader::{ColumnLayout, remedy, why_type};
 
 use crate::error::unreadable;
 use crate::source::files::FileTable;
@@ -147,43 +147,4 @@ fn wrong_argument(
     let Some(first) = meant.first() else { return format!("{function} does not take values of this type") };
     let causes: Vec<String> = meant.iter().map(|column| why_type(column)).collect();
     format!("{function} does not take text: {}. {}", causes.join("; "), remedy(first))
-}
-
-pub fn why_type(column: &ColumnLayout) -> String {
-    let because = column.witness.as_ref().map(|witness| format!(" because of {witness}"));
-    format!("{} is {}{}", column.name, column.seen.type_name(), because.unwrap_or_default())
-}
-
-/// Returns advice on how to read a text column as numbers or dates.
-pub fn remedy(column: &ColumnLayout) -> &'static str {
-    let value = column.witness.as_ref().map_or("", |witness| &witness.value);
-    let is_number = |text: &str| text.parse::<i64>().is_ok();
-    let is_date = |text: &str| {
-        matches!(Vec::from_iter(text.split(['.', '/', '-']).map(str::len))[..], [1..=2, 1..=2, 4])
-            && is_number(&text.replace(['.', '/', '-'], ""))
-    };
-    // A string of JSON has its quotes.
-    let unquoted = value.trim_matches('"');
-    match () {
-        () if is_date(value) => "The option dates=day-first or dates=month-first reads such dates",
-        () if looks_like_date(value)
-            || value.matches('/').count() == 2
-            || unquoted.split(' ').any(is_date) =>
-        {
-            "to_date(..., FORMAT) and to_timestamp(..., FORMAT) read other dates and times, with a FORMAT such as '%d %b %y'"
-        }
-        () if value.split(',').skip(1).all(|group| group.len() == 3)
-            && value.contains(',')
-            && is_number(&value.replace(',', "")) =>
-        {
-            "If its commas divide thousands, use CAST(replace(..., ',', '') AS DOUBLE); if they are decimal commas, the option decimal=,"
-        }
-        () if value.get(..4).is_some_and(is_number) && value.get(4..5) == Some("-") => {
-            "TRY_CAST(... AS TIMESTAMP) turns invalid timestamps into NULL"
-        }
-        () if value.contains(',') && is_number(&value.replace(['.', ','], "")) => {
-            "The option decimal=, reads numbers with a decimal comma"
-        }
-        () => "TRY_CAST(... AS DOUBLE) turns non-numeric values into NULL",
-    }
 }

@@ -1,6 +1,7 @@
 //! Implements `CREATE EXTERNAL TABLE`, which registers files as a table, with options and declared columns.
 
 use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -28,8 +29,7 @@ const FOUND_OUT: [&str; 4] =
 #[derive(Debug)]
 struct Factory {
     format: Format,
-    /// DataFusion's own factory. It handles all writes. It also handles a read if `quorate_reader` does not
-    /// support one of the table's options.
+    /// DataFusion's own factory. It handles all writes. It also reads a table that has the option `reader`.
     other: Arc<dyn TableProviderFactory>,
 }
 
@@ -84,19 +84,17 @@ impl TableProviderFactory for Factory {
         table: &CreateExternalTable,
     ) -> Result<Arc<dyn TableProvider>> {
         let inputs = Inputs::of(&state.task_ctx());
-        let (pattern, mut options) = match self.reading(table) {
-            Ok((pattern, options)) => (pattern, for_queries(state, options)),
-            Err(cause) => {
-                let made = self.other.create(state, table).await;
-                let made =
-                    made.map_err(|error| if table.options.is_empty() { error } else { unreadable(&cause) })?;
-                inputs.warnings.add(format!(
-                    "DataFusion reads the table {} and may change its values: {cause}",
-                    table.name
-                ));
-                return Ok(made);
-            }
-        };
+        let mut for_other = table.clone();
+        let reader = for_other.options.remove("format.reader");
+        if reader.is_some_and(|reader| reader.eq_ignore_ascii_case("datafusion")) {
+            return self.other.create(state, &for_other).await;
+        }
+        let (pattern, options) = self.reading(table).map_err(|cause| {
+            unreadable(format!(
+                "{cause}. With OPTIONS ('reader' 'datafusion'), DataFusion reads the table, and may change its values"
+            ))
+        })?;
+        let mut options = for_queries(state, options);
         let mut found = None;
         if options.columns.is_empty() {
             let files = FileTable::new(&inputs, &pattern, options.clone()).await?;
@@ -144,7 +142,7 @@ impl TableProviderFactory for DeltaFactory {
 
 /// A table with fixed columns. Each query lists the table's files again, since `INSERT` may have added some.
 #[derive(Debug)]
-struct Declared {
+pub struct Declared {
     pattern: String,
     options: Options,
     schema: SchemaRef,
@@ -153,6 +151,13 @@ struct Declared {
     /// The files from which the columns were inferred. Holding them keeps their column names registered in
     /// [`Inputs`], where queries look names up case-insensitively.
     _found: Option<FileTable>,
+}
+
+impl Declared {
+    /// Returns DataFusion's table of the same files.
+    pub async fn for_writing(&self, state: &dyn Session) -> Result<Arc<dyn TableProvider>> {
+        self.writer.create(state, &self.definition).await
+    }
 }
 
 #[async_trait]
@@ -195,8 +200,8 @@ impl TableProvider for Declared {
         };
         let pattern = self.pattern.clone();
         match blocking(move || Ok(quorate_filesystem::find(&pattern))).await? {
-            // No file matches, as is normal before the first `INSERT`. Treat the table as empty.
-            Err(none) if none.kind() == ErrorKind::NotFound => {
+            // A folder has no files before the first `INSERT`. A missing one may be a misspelt name.
+            Err(none) if none.kind() == ErrorKind::NotFound && Path::new(&self.pattern).is_dir() => {
                 inputs.warnings.add(format!("{none}, so the table is empty"))
             }
             _ => return Err(error),
@@ -207,6 +212,6 @@ impl TableProvider for Declared {
     }
 
     async fn insert_into(&self, state: &dyn Session, rows: Plan, operation: InsertOp) -> Result<Plan> {
-        self.writer.create(state, &self.definition).await?.insert_into(state, rows, operation).await
+        self.for_writing(state).await?.insert_into(state, rows, operation).await
     }
 }

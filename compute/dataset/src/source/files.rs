@@ -170,6 +170,33 @@ impl FileTable {
     pub fn with_empty_numbers(&self, names: &[String]) -> Self {
         FileTable { empty_numbers: names.to_vec(), ..self.clone() }
     }
+
+    /// Fails if the values of these columns, or the number of rows, would rest on a doubtful guess.
+    fn check(&self, layout: &Layout, columns: &[usize]) -> Result<(), String> {
+        let rounded = || columns.iter().find_map(|at| layout.columns[*at].rounding_doubt());
+        if let Some(doubt) = layout.doubts().next().or_else(rounded) {
+            return Err(doubt);
+        }
+        let has_header = |file: &&FileLayout| matches!(file.form, Form::Csv { has_header: true, .. });
+        let is_text = layout.columns.iter().all(|column| column.seen == InferredType::Text);
+        // Unlike CSV files, `.tsv` files often have no header.
+        if self.lines.is_some()
+            && self.layouts.guesses_header()
+            && is_text
+            && let Some(file) = layout.files.iter().find(has_header)
+        {
+            let path = file.path.display();
+            return Err(format!(
+                "{path}: line 1 may be a row or the header. The option header or format=text decides that"
+            ));
+        }
+        match &self.without_columns {
+            Some(cause) if columns.is_empty() => {
+                Err(format!("{cause}. The option format=text counts its lines"))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 impl std::fmt::Debug for FileTable {
@@ -200,24 +227,14 @@ impl TableProvider for FileTable {
         filters: &[Expr],
         _: Option<usize>,
     ) -> Result<Plan> {
-        let (layout, warnings) = (self.layout(), Inputs::of(&state.task_ctx()).warnings.clone());
+        let layout = self.layout();
+        let columns = projection.map(Vec::from).unwrap_or_else(|| (0..layout.columns.len()).collect());
+        self.check(&layout, &columns).map_err(unreadable)?;
+        let warnings = &Inputs::of(&state.task_ctx()).warnings;
         warnings.add_layout(&layout);
-        let has_header = |file: &FileLayout| matches!(file.form, Form::Csv { has_header: true, .. });
-        let is_text = layout.columns.iter().all(|column| column.seen == InferredType::Text);
-        if self.lines.is_some()
-            && self.layouts.guesses_header()
-            && is_text
-            && let Some(file) = layout.files.iter().find(|file| has_header(file))
-        {
-            // Warn, because `.tsv` files often have no header.
-            let path = file.path.display();
-            warnings.add(format!("{path}: the first line is taken for the header. The option header or format=text decides that"));
-        }
         if let Some(cause) = &self.without_columns {
             warnings.add(format!("{cause}. So the table has lines, not columns"));
         }
-        let columns = projection.map(Vec::from).unwrap_or_else(|| (0..layout.columns.len()).collect());
-        warnings.add_rounded(columns.iter().map(|at| &layout.columns[*at]));
         let splits = prune::splits(state, layout.clone(), filters).await?;
         Ok(Arc::new(ReadExec::of_splits(layout, columns, splits)?))
     }

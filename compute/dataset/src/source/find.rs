@@ -45,7 +45,7 @@ impl Kind {
 }
 
 /// Finds the files of a table, and their format. Unless `options` names a format, the least deeply nested
-/// files determine it. Deeper files of another format are skipped.
+/// files determine it. Deeper files are skipped if they are not tables, or not of the format that is named.
 pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files, Kind)> {
     let mut found = find(pattern).map_err(unreadable)?;
     let kind = |file: &Match| match (Kind::of(&file.path), Kind::of(Path::new(pattern))) {
@@ -59,7 +59,10 @@ pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files
     let top = found.files.iter().map(|file| file.depth).min().unwrap_or_default();
     let mut kinds: Vec<Kind> = options.format.map(Kind::Format).into_iter().collect();
     let is_named = found.files.iter().any(|file| kinds.contains(&kind(file)));
-    for file in found.files.iter().filter(|file| file.depth == 0 || file.depth == top && !is_named) {
+    let is_table = |file: &Match| options.format.is_none() && Kind::of(&file.path) != Kind::Unknown;
+    for file in
+        found.files.iter().filter(|file| file.depth == 0 || file.depth == top && !is_named || is_table(file))
+    {
         if !kinds.contains(&kind(file)) {
             kinds.push(kind(file));
         }
@@ -128,7 +131,8 @@ fn several_formats(pattern: &str, found: &Matches) -> String {
         found.files.iter().find(|file| Kind::of(&file.path) != Kind::Unknown).unwrap_or(&found.files[0]);
     let other =
         found.files.iter().find(|file| Kind::of(&file.path) != Kind::of(&known.path)).unwrap_or(known);
-    let is_flat = known.path.parent() == Some(&found.root);
+    let mut alike = found.files.iter().filter(|file| Kind::of(&file.path) == Kind::of(&known.path));
+    let is_flat = alike.all(|file| file.path.parent() == Some(&found.root));
     let names = format!(
         "{}*.{}",
         if is_flat { "" } else { "**/" },

@@ -6,20 +6,19 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use parking_lot::RwLock;
-use quorate_filesystem::is_in_bucket;
-use quorate_reader::{Depth, Format, Layout, Options, infer};
+use quorate_filesystem::{Temporary, TemporaryFolder, concurrently, is_in_bucket, size_and_version};
+use quorate_reader::{Depth, FileLayout, Format, Layout, Options, infer};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 
 use crate::error::{SchemaMismatch, unreadable};
 use crate::source::find::Files;
-use crate::temporary::{Temporary, TemporaryFolder};
 use crate::warnings::Warnings;
 
 /// The files of a table and their inferred layout. The method `complete` can replace the layout with one that
@@ -29,6 +28,7 @@ pub struct FileLayouts {
     format: Format,
     options: Options,
     layout: RwLock<Arc<Layout>>,
+    was_queried: AtomicBool,
 }
 
 impl FileLayouts {
@@ -38,6 +38,24 @@ impl FileLayouts {
 
     pub fn guesses_header(&self) -> bool {
         self.options.has_header.is_none()
+    }
+
+    /// Infers the layout again if a file has changed since an earlier query.
+    pub async fn renew(&self) -> Result<()> {
+        if !self.was_queried.swap(true, Ordering::Relaxed) {
+            return Ok(());
+        }
+        let layout = self.layout();
+        let check = |file: &FileLayout| match size_and_version(&file.path) {
+            Ok((_, version)) if version != file.version => Err(()),
+            _ => Ok(()),
+        };
+        let depth = if layout.is_complete { Depth::All } else { Depth::Sample };
+        if blocking(move || Ok(concurrently(&layout.files, check).is_err())).await? {
+            let layout = infer_files(&self.files, self.format, &self.options, depth).await?;
+            *self.layout.write() = Arc::new(layout);
+        }
+        Ok(())
     }
 
     /// Infers the layout from all values instead of a sample, unless that has been done already.
@@ -167,7 +185,9 @@ impl Inputs {
     /// Infers the layout of a table's files, and registers the table so that `refresh` can infer it again.
     pub async fn table(&self, files: Files, format: Format, options: Options) -> Result<Arc<FileLayouts>> {
         let layout = self.infer(&files, format, &options).await?;
-        let table = Arc::new(FileLayouts { files, format, options, layout: RwLock::new(Arc::new(layout)) });
+        let layout = RwLock::new(Arc::new(layout));
+        let table =
+            Arc::new(FileLayouts { files, format, options, layout, was_queried: AtomicBool::new(false) });
         let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
         tables.retain(|table| table.strong_count() > 0);
         tables.push(Arc::downgrade(&table));

@@ -1,21 +1,22 @@
-//! Warns if a query orders or compares a column that holds numbers or times, but whose type was inferred as
-//! text. That happens if some of the column's values are of another type. Text has a different order: "9.5"
-//! is greater than "100".
-
-use std::sync::Arc;
+//! Refuses a query that orders or compares a column which holds numbers or times, but whose type was inferred
+//! as text. That happens if some of the column's values are of another type. Text has a different order:
+//! "9.5" is greater than "100". A column that an option makes text is compared as text.
+//!
+//! The times of JSON stay text if all have one form. Beside a time of another form, both become timestamps.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
-use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, LogicalPlan, Operator};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, LogicalPlan, Operator, cast};
 use datafusion::optimizer::AnalyzerRule;
-use quorate_reader::ColumnLayout;
+use quorate_reader::{ColumnLayout, Spellings, TimeForm, remedy, why_type};
 
-use crate::source::explain::{inferred_columns, remedy, why_type};
-use crate::warnings::Warnings;
+use crate::error::unreadable;
+use crate::source::explain::inferred_columns;
 
 /// The SQL functions whose result depends on the sort order of their arguments.
 const ORDERING: [&str; 4] = ["min", "max", "least", "greatest"];
@@ -25,33 +26,23 @@ const PASSING: [&str; 9] =
     ["nullif", "coalesce", "nvl", "btrim", "lag", "lead", "first_value", "last_value", "nth_value"];
 
 #[derive(Debug)]
-pub struct OrderedText(pub Arc<Warnings>);
+pub struct OrderedText;
 
-impl OrderedText {
-    fn warn_of_dates(&self, node: &LogicalPlan, compared: &Expr) {
-        for ColumnLayout { name, .. } in sources(node, compared).iter().filter(|it| it.has_dates_as_text) {
-            self.0.add(format!(
-                "the query uses the dates in {name} as text, so they are also ordered and compared as text. \
-                 to_date({name}, FORMAT) makes dates of them, with a FORMAT such as '%d.%m.%Y'"
-            ));
-        }
-    }
+/// What a query does with some operands.
+#[derive(Clone, Copy, PartialEq)]
+enum Use {
+    Order,
+    /// Tests them for equality with each other.
+    Match,
+    /// Tests one for equality with literals, as in `x <> 'NA'`. There the user means to compare text.
+    Select,
+    /// Puts one beside a string such as '2026-12-31'.
+    Date,
 }
 
 /// Returns true if CAST takes `text` for a date.
 pub fn is_iso_date(text: &str) -> bool {
     ScalarValue::from(text).cast_to(&DataType::Date32).is_ok()
-}
-
-/// Returns the operands of an expression, if one of them is a string such as '2026-12-31'.
-fn beside_iso_date(expression: &Expr) -> Result<Vec<&Expr>> {
-    let mut operands = vec![];
-    expression.apply_children(|operand| {
-        operands.push(operand);
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    let is_date = |it: &&Expr| it.as_literal().and_then(|value| value.try_as_str()?).is_some_and(is_iso_date);
-    Ok(if operands.iter().any(is_date) { operands } else { vec![] })
 }
 
 impl AnalyzerRule for OrderedText {
@@ -60,75 +51,196 @@ impl AnalyzerRule for OrderedText {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.apply_with_subqueries(|node| {
-            let warn = |ordered: &Expr| {
-                self.warn_of_dates(node, ordered);
-                for column in sources(node, ordered).iter().filter(|column| column.has_numbers_as_text) {
-                    let cause = why_type(column);
-                    let remedy = remedy(column);
-                    self.0.add(format!("{cause}, so it is ordered and compared as text. {remedy}"));
-                }
-            };
-            match node {
-                LogicalPlan::Sort(sort) => sort.expr.iter().for_each(|key| warn(&key.expr)),
-                LogicalPlan::Join(join) => {
-                    join.on.iter().flat_map(|(left, right)| [left, right]).for_each(warn)
-                }
-                LogicalPlan::Distinct(Distinct::On(on)) => {
-                    on.sort_expr.iter().flatten().for_each(|key| warn(&key.expr))
-                }
-                _ => {}
-            }
-            node.apply_expressions(|expression| {
-                expression.apply(|part| {
-                    compared(part).into_iter().for_each(warn);
-                    beside_iso_date(part)?.into_iter().for_each(|operand| self.warn_of_dates(node, operand));
-                    correlated(part).iter().for_each(|column| self.warn_of_dates(node, column));
-                    Ok(TreeNodeRecursion::Continue)
-                })
-            })
-        })?;
-        Ok(plan)
+        let of_node = |node: LogicalPlan| {
+            let names = NamePreserver::new(&node);
+            let rewritten = node.clone().map_expressions(|expression| {
+                let name = names.save(&expression);
+                let rewritten = expression.transform_up(|part| as_timestamps(&node, part))?;
+                Ok(rewritten.update_data(|expression| name.restore(expression)))
+            })?;
+            check_node(&rewritten.data)?;
+            Ok(rewritten)
+        };
+        plan.transform_up_with_subqueries(of_node).data()
     }
 }
 
-/// Returns the columns that a subquery takes from its outer query, usually to compare them.
-fn correlated(expression: &Expr) -> Vec<Expr> {
+fn check_node(node: &LogicalPlan) -> Result<()> {
+    let check_all =
+        |how, operands: &[&Expr]| check(how, operands.iter().flat_map(|it| sources(node, it)).collect());
+    match node {
+        LogicalPlan::Sort(sort) => {
+            sort.expr.iter().try_for_each(|key| check_all(Use::Order, &[&key.expr]))?
+        }
+        LogicalPlan::Join(join) => {
+            join.on.iter().try_for_each(|(left, right)| check_all(Use::Match, &[left, right]))?
+        }
+        LogicalPlan::Distinct(Distinct::On(on)) => {
+            on.sort_expr.iter().flatten().try_for_each(|key| check_all(Use::Order, &[&key.expr]))?
+        }
+        _ => {}
+    }
+    for_each_part(node, |part| {
+        for (how, operands) in uses(part) {
+            operands.iter().try_for_each(|operand| check_not_numbers(node, operand))?;
+            check_all(how, &operands)?;
+        }
+        check_subquery(node, part)
+    })
+}
+
+fn for_each_part(node: &LogicalPlan, mut each: impl FnMut(&Expr) -> Result<()>) -> Result<()> {
+    node.apply_expressions(|all| all.apply(|part| each(part).map(|()| TreeNodeRecursion::Continue))).map(drop)
+}
+
+/// Checks what a subquery does with the columns of `outer`, and the match of `x IN (SELECT …)`.
+fn check_subquery(outer: &LogicalPlan, expression: &Expr) -> Result<()> {
     let query = match expression {
         Expr::Exists(exists) => &exists.subquery,
-        Expr::InSubquery(within) => &within.subquery,
+        Expr::InSubquery(within) => {
+            let columns = [sources(outer, &within.expr), of_output(&within.subquery.subquery, 0)].concat();
+            check(Use::Match, columns)?;
+            &within.subquery
+        }
         Expr::ScalarSubquery(query) => query,
-        _ => return vec![],
+        _ => return Ok(()),
     };
-    let column = |outer: &Expr| match outer {
-        Expr::OuterReferenceColumn(_, column) => Some(Expr::Column(column.clone())),
-        _ => None,
+    let of_node = |node: &LogicalPlan| {
+        let of_operand = |operand: &Expr| match operand {
+            Expr::OuterReferenceColumn(_, column) => of_inputs(outer, column),
+            other => sources(node, other),
+        };
+        for_each_part(node, |part| {
+            uses(part).into_iter().try_for_each(|(how, operands)| {
+                check(how, operands.into_iter().flat_map(of_operand).collect())
+            })
+        })?;
+        Ok(TreeNodeRecursion::Continue)
     };
-    query.outer_ref_columns.iter().filter_map(column).collect()
+    query.subquery.apply(of_node).map(drop)
 }
 
-/// Returns the operands that an expression orders or compares. Equality with a literal, as in `x <> 'NA'`,
-/// does not count: there the user means to compare text.
-fn compared(expression: &Expr) -> Vec<&Expr> {
-    let is_literal = |side: &Expr| side.column_refs().is_empty();
-    match expression {
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
-            Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq => vec![left, right],
-            Operator::Eq | Operator::NotEq if !is_literal(left) && !is_literal(right) => vec![left, right],
-            _ => vec![],
-        },
-        Expr::Between(between) => vec![&between.expr, &between.low, &between.high],
-        Expr::ScalarFunction(call) if ORDERING.contains(&call.name()) => call.args.iter().collect(),
-        Expr::AggregateFunction(call) => {
-            let arguments = call.params.args.iter().filter(|_| ORDERING.contains(&call.func.name()));
-            arguments.chain(call.params.order_by.iter().map(|key| &key.expr)).collect()
+/// Fails if this use of the columns would give another answer than the same use of their numbers or times.
+fn check(how: Use, columns: Vec<ColumnLayout>) -> Result<()> {
+    for column @ ColumnLayout { name, spellings: Spellings { has_numbers, has_dates }, .. } in &columns {
+        if column.has_dates_as_text && how != Use::Select {
+            return Err(unreadable(format!(
+                "the query uses the dates in {name} as text, and also orders or compares them. The option \
+                 type.{name}=date, with dates=day-first or month-first, makes them dates whose text is like \
+                 2026-12-31. Or use to_date({name}, FORMAT) with a FORMAT such as '%d.%m.%Y'"
+            )));
         }
-        Expr::WindowFunction(call) => {
-            let arguments = call.params.args.iter().filter(|_| ORDERING.contains(&call.fun.name()));
-            arguments.chain(call.params.order_by.iter().map(|key| &key.expr)).collect()
+        let is_wrong = match how {
+            Use::Order => true,
+            Use::Match => *has_dates || *has_numbers && !column.has_versions(),
+            Use::Date => *has_dates,
+            Use::Select => false,
+        };
+        if is_wrong && column.has_numbers_as_text {
+            let as_text = match name.contains('.') {
+                true => "… || ''".to_owned(),
+                false => format!("The option type.{name}=text"),
+            };
+            return Err(unreadable(format!(
+                "{}, so it would be ordered and compared as text. {}. {as_text} compares it as text",
+                why_type(column),
+                remedy(column)
+            )));
         }
-        _ => vec![],
     }
+    let mut times = columns.iter().filter(|column| column.time_form().is_some());
+    match times.next().and_then(|first| Some((first, times.find(|it| it.time_form() != first.time_form())?)))
+    {
+        Some((first, other)) => Err(unreadable(format!(
+            "the times in {} and {} are written in different ways: compare them with CAST(… AS TIMESTAMP)",
+            first.name, other.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Fails if versions are compared as numbers, as DataFusion does for `version = 1.10`. It also fails for
+/// fractions that are compared as integers, since the error of that cast would not say why they are text.
+fn check_not_numbers(node: &LogicalPlan, operand: &Expr) -> Result<()> {
+    let Expr::Cast(cast) = operand else { return Ok(()) };
+    let to = cast.field.data_type();
+    let is_wrong = |column: &&ColumnLayout| {
+        to.is_numeric() && column.has_versions()
+            || to.is_integer() && column.has_numbers_as_text && column.spellings.has_numbers
+    };
+    let columns = sources(node, &cast.expr);
+    let Some(column) = columns.iter().find(is_wrong) else { return Ok(()) };
+    Err(unreadable(format!("{}, so it is not compared with numbers. {}", why_type(column), remedy(column))))
+}
+
+fn without_cast(expression: &Expr) -> &Expr {
+    if let Expr::Cast(cast) = expression { &cast.expr } else { expression }
+}
+
+/// Returns the text of a string literal.
+fn text_of(expression: &Expr) -> Option<&str> {
+    without_cast(expression).as_literal()?.try_as_str()?
+}
+
+fn operands(expression: &Expr) -> Vec<&Expr> {
+    let mut operands = vec![];
+    let _ = expression.apply_children(|operand| {
+        operands.push(operand);
+        Ok(TreeNodeRecursion::Continue)
+    });
+    operands
+}
+
+/// Returns how an expression compares its operands, if it is a comparison.
+fn comparison(expression: &Expr) -> Option<Use> {
+    use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
+    match expression {
+        Expr::BinaryExpr(BinaryExpr { op: Lt | LtEq | Gt | GtEq, .. }) | Expr::Between(_) => Some(Use::Order),
+        Expr::BinaryExpr(BinaryExpr { op: Eq | NotEq | IsDistinctFrom | IsNotDistinctFrom, .. })
+        | Expr::InList(_) => {
+            let is_variable = |it: &&Expr| it.any_column_refs() || it.contains_outer();
+            let variables = operands(expression).into_iter().filter(is_variable).count();
+            Some(if variables > 1 { Use::Match } else { Use::Select })
+        }
+        _ => None,
+    }
+}
+
+/// Returns the groups of operands that an expression orders or compares.
+fn uses(expression: &Expr) -> Vec<(Use, Vec<&Expr>)> {
+    let (name, arguments, keys) = match expression {
+        Expr::ScalarFunction(call) => (call.name(), &call.args[..], &[][..]),
+        Expr::AggregateFunction(call) => (call.func.name(), &call.params.args[..], &call.params.order_by[..]),
+        Expr::WindowFunction(call) => (call.fun.name(), &call.params.args[..], &call.params.order_by[..]),
+        _ => ("", &[][..], &[][..]),
+    };
+    let mut uses = Vec::from_iter(keys.iter().map(|key| (Use::Order, vec![&key.expr])));
+    uses.extend(ORDERING.contains(&name).then(|| (Use::Order, arguments.iter().collect())));
+    let operands = operands(expression);
+    uses.extend(comparison(expression).map(|how| (how, operands.clone())));
+    if operands.iter().any(|operand| text_of(operand).is_some_and(is_iso_date)) {
+        uses.push((Use::Date, operands));
+    }
+    uses
+}
+
+/// Casts the operands of a comparison to timestamps, if one has times of JSON, and another is written in
+/// another way. A word, or a beginning such as '2026-01', is compared as text.
+fn as_timestamps(node: &LogicalPlan, expression: Expr) -> Result<Transformed<Expr>> {
+    let operands = if comparison(&expression).is_some() { operands(&expression) } else { vec![] };
+    let columns = operands.iter().flat_map(|operand| sources(node, operand));
+    let forms = Vec::from_iter(columns.filter_map(|column| column.time_form()));
+    let Some(form) = forms.first().copied() else { return Ok(Transformed::no(expression)) };
+    let is_time = |text: &&str| {
+        let is_beginning =
+            text.len() <= "2026-01-".len() && text.bytes().take(4).all(|it| it.is_ascii_digit());
+        text.contains(|it: char| it.is_ascii_digit()) && !is_beginning
+    };
+    let literals = operands.iter().filter_map(|operand| text_of(operand)).filter(is_time).map(TimeForm::of);
+    if forms.iter().copied().map(Some).chain(literals).all(|other| other == Some(form)) {
+        return Ok(Transformed::no(expression));
+    }
+    expression.map_children(|operand| Ok(Transformed::yes(cast(operand, form.data_type()))))
 }
 
 /// Traces an expression of a plan node back to the input files. Returns the columns of those files that the
@@ -140,11 +252,18 @@ pub fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     };
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
-        // Look through casts to text and to integers. DataFusion inserts the latter when text is compared
-        // with an integer. Such a comparison needs the warning too: if the cast fails, its error names the
-        // first non-integer, such as 1.5, and not the value that caused the column to be inferred as text.
-        Expr::Cast(cast) if cast.field.data_type().is_string() || cast.field.data_type().is_integer() => {
-            sources(node, &cast.expr)
+        Expr::Cast(cast) if cast.field.data_type().is_string() => sources(node, &cast.expr),
+        Expr::ScalarFunction(call)
+            if let ("get_field", [object, path @ ..]) = (call.name(), &call.args[..]) =>
+        {
+            let field = |column: ColumnLayout, name: &Expr| {
+                let name = format!("{}.{}", column.name, text_of(name)?);
+                column.fields.into_iter().find(|field| field.name == name)
+            };
+            sources(node, object)
+                .into_iter()
+                .filter_map(|column| path.iter().try_fold(column, field))
+                .collect()
         }
         Expr::Case(case) => {
             let results = case.when_then_expr.iter().map(|(_, result)| result).chain(&case.else_expr);

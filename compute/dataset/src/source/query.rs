@@ -33,14 +33,14 @@ use crate::source::subqueries::correct_subqueries;
 use crate::source::topic::TopicTable;
 use crate::source::{copy, dates, statement};
 
-/// Plans a query.
+/// Plans a query. A statement that changes something is also run.
 pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
     let state = session.state();
     let mut statement = statement::parse(&state, query)?;
     for_each_expression(&mut statement, &mut keep_digits);
     let allowed = copy::take_options(&mut statement)?;
     let plan = Planner::new(session, state, statement).await?.plan().await?;
-    session.execute_logical_plan(copy::guarded(plan, allowed).await?).await
+    copy::execute(session, plan, allowed).await
 }
 
 /// Plans a statement, and checks the arguments of its functions. DataFusion would check those outside the
@@ -84,7 +84,11 @@ impl Planner {
 
     async fn plan(mut self) -> Result<LogicalPlan> {
         let files = self.files();
+        for topic in self.tables.iter().filter_map(|(_, table)| table.downcast_ref::<TopicTable>()) {
+            topic.check_names(&exact_names(&self.statement))?;
+        }
         for table in &files {
+            table.layouts.renew().await?;
             // A date beyond the sample may tell day and month apart, and so turn the text into dates.
             let is_open = |it: &ColumnLayout| it.has_ambiguous_dates() && mentions(&self.statement, &it.name);
             if table.layout().columns.iter().any(is_open) {
@@ -252,6 +256,18 @@ pub fn column_name(expression: &mut Expr) -> Option<&mut Ident> {
         Expr::CompoundIdentifier(parts) => parts.last_mut(),
         _ => None,
     }
+}
+
+/// Returns the names of the columns in a statement, in lower case unless they are in quotes.
+fn exact_names(statement: &Statement) -> Vec<String> {
+    let mut names = vec![];
+    for_each_expression(&mut statement.clone(), &mut |expression| {
+        names.extend(column_name(expression).map(|name| match name.quote_style {
+            Some(_) => name.value.clone(),
+            None => name.value.to_lowercase(),
+        }));
+    });
+    names
 }
 
 /// Rewrites unquoted column names to the case that they have in the files. Returns true if any name changed.

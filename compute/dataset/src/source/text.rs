@@ -17,7 +17,7 @@ use datafusion::execution::TaskContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use quorate_filesystem::{concurrently, size};
+use quorate_filesystem::{concurrently, size_and_version};
 use quorate_reader::FileEncoding;
 
 use crate::encode::{Batches, decode};
@@ -30,9 +30,9 @@ use crate::source::inputs::{Inputs, blocking};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Halt, Step, beginning, with_record};
 
-/// A part of a file: the file's path, and a byte range. The split consists of the lines that begin in that
-/// range.
-type Split = (String, u64, u64);
+/// A part of a file: the file's path and version, and a byte range. The split consists of the lines that
+/// begin in that range.
+type Split = (String, String, u64, u64);
 
 /// The end offset of a split that extends to the end of its file. It is used for a file that is compressed or
 /// not in UTF-8, because the decoded length of such a file is unknown.
@@ -63,25 +63,25 @@ impl Source for TextFiles {
 fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
     let files = concurrently(paths, |path| {
         let failed = |error: &dyn std::fmt::Display| unreadable(format!("{}: {error}", path.display()));
-        let bytes = size(path).map_err(|error| failed(&error))?;
+        let (bytes, version) = size_and_version(path).map_err(|error| failed(&error))?;
         let name = path.to_str().ok_or_else(|| failed(&"the name is not valid UTF-8"))?;
         let coding = FileEncoding::detect(path, None).map_err(|error| failed(&error))?;
-        Ok::<_, DataFusionError>((name.to_owned(), bytes, coding.is_plain()))
+        Ok::<_, DataFusionError>((name.to_owned(), version, bytes, coding.is_plain()))
     })?;
-    let total: u64 = files.iter().map(|(_, bytes, _)| bytes).sum();
+    let total: u64 = files.iter().map(|(.., bytes, _)| bytes).sum();
     let per_partition = total.div_ceil(partitions as u64).max(1);
     let mut splits = vec![vec![]; partitions];
     let mut before = 0;
-    for (name, bytes, is_plain) in files {
+    for (name, version, bytes, is_plain) in files {
         let mut from = 0;
         while from < bytes {
             let partition = (before + from) / per_partition;
             if !is_plain {
-                splits[partition as usize].push((name.clone(), 0, UNKNOWN));
+                splits[partition as usize].push((name.clone(), version.clone(), 0, UNKNOWN));
                 break;
             }
             let to = ((partition + 1) * per_partition - before).min(bytes);
-            splits[partition as usize].push((name.clone(), from, to));
+            splits[partition as usize].push((name.clone(), version.clone(), from, to));
             from = to;
         }
         before += bytes;
@@ -92,9 +92,9 @@ fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
 /// Emits the lines of a partition's splits (byte ranges of files), each with the path of its file.
 pub fn read(step: Step, task: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(&str, &str) -> Flow) -> Flow {
     while let Some(batch) = inputs[0].next()? {
-        decode(&batch, 0, &mut |(path, from, to): Split| {
+        decode(&batch, 0, &mut |(path, version, from, to): Split| {
             let failed = |error: std::io::Error| Error::step(step, format!("{path}: {error}"));
-            let mut lines = Lines::open(&path, from, to).map_err(failed)?;
+            let mut lines = Lines::open(&path, &version, from, to).map_err(failed)?;
             while let Some((at, block)) = lines.next().map_err(failed)? {
                 if task.is_cancelled() {
                     return Err(Box::new(Halt::Enough));
@@ -146,16 +146,16 @@ struct Lines {
 impl Lines {
     const BUFFER_BYTES: usize = 1 << 20;
 
-    fn open(path: &str, from: u64, to: u64) -> std::io::Result<Self> {
+    fn open(path: &str, version: &str, from: u64, to: u64) -> std::io::Result<Self> {
         let path = Path::new(path);
         let coding = FileEncoding::detect(path, None)?;
         if to == UNKNOWN {
-            let file = BufReader::with_capacity(Self::BUFFER_BYTES, coding.open(path)?);
+            let file = BufReader::with_capacity(Self::BUFFER_BYTES, coding.open(path, Some(version))?);
             return Ok(Lines { file, at: 0, to, long: vec![], used: 0 });
         }
         // A line that begins before `from` belongs to the previous split. So start at `from - 1`, and skip
         // past the first line break. If a line begins exactly at `from`, this skips only that one byte.
-        let file = coding.open_part(path, from.saturating_sub(1), u64::MAX)?;
+        let file = coding.open_part(path, from.saturating_sub(1), u64::MAX, Some(version))?;
         let mut file = BufReader::with_capacity(Self::BUFFER_BYTES, file);
         let at = if from > 0 { from - 1 + file.skip_until(b'\n')? as u64 } else { coding.mark_bytes() };
         Ok(Lines { file, at, to, long: vec![], used: 0 })

@@ -29,7 +29,7 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_optimizer::pruning::PruningPredicate;
 use parking_lot::Mutex;
 use quorate_reader::{ColumnLayout, Options};
-use quorate_topics::{Committed, Record, Topic};
+use quorate_topics::{Committed, Record, Topic, count_offsets, without_gaps};
 use serde::{Deserialize, Serialize};
 
 use self::columns::{Columns, Inference};
@@ -99,6 +99,7 @@ struct Action {
 
 pub struct TopicTable {
     topic: Identity,
+    prefers_record: bool,
     inference: Mutex<Inference>,
     columns: Mutex<Arc<Columns>>,
     action: Arc<Mutex<Action>>,
@@ -114,6 +115,7 @@ impl TopicTable {
     }
 
     fn sample(mut topic: Identity, options: Options) -> Result<Self> {
+        let prefers_record = options.prefers_record;
         let mut inference = Inference::new(options).map_err(|cause| topic.failed(cause))?;
         let mut reader = topic.connect(&|| false)?;
         let mut offsets = reader.offsets().map_err(|cause| topic.failed(cause))?;
@@ -142,7 +144,13 @@ impl TopicTable {
             }
         }
         let columns = Mutex::new(Arc::new(inference.columns().map_err(|cause| topic.failed(cause))?));
-        Ok(TopicTable { topic, inference: Mutex::new(inference), columns, action: Arc::default() })
+        Ok(TopicTable {
+            topic,
+            prefers_record,
+            inference: Mutex::new(inference),
+            columns,
+            action: Arc::default(),
+        })
     }
 
     fn columns(&self) -> Arc<Columns> {
@@ -152,6 +160,11 @@ impl TopicTable {
     /// Returns the columns for the fields of JSON values.
     pub fn inferred_columns(&self) -> Vec<ColumnLayout> {
         self.columns().named_fields()
+    }
+
+    /// Fails if one of the column names in a query has two meanings.
+    pub fn check_names(&self, names: &[String]) -> Result<()> {
+        if self.prefers_record { Ok(()) } else { self.columns().check_names(&self.topic.name, names) }
     }
 }
 
@@ -191,7 +204,7 @@ fn wanted_offsets(
     topic: &Identity,
     action: &Mutex<Action>,
     filter: Option<&PruningPredicate>,
-) -> Result<Offsets> {
+) -> Result<Vec<(i32, Range<i64>)>> {
     let mut reader = topic.connect(&|| false)?;
     let known = action.lock().offsets.clone();
     let offsets = known.map_or_else(|| reader.offsets(), Ok).map_err(|cause| topic.failed(cause))?;
@@ -206,9 +219,15 @@ fn wanted_offsets(
                 .and_modify(|it| it.start = if first < 0 { it.end } else { it.start.max(first) });
         }
     }
-    offsets.retain(|_, range| !range.is_empty());
-    action.lock().planned.extend(offsets.clone());
-    Ok(offsets)
+    let mut parts = vec![];
+    for (partition, range) in offsets {
+        let first_record =
+            |offsets| reader.fetch(partition, offsets, 1).map(|records| records.first_offset());
+        let found = without_gaps(range, first_record).map_err(|cause| topic.failed(cause))?;
+        parts.extend(found.into_iter().map(|range| (partition, range)));
+    }
+    action.lock().planned.extend(parts.clone());
+    Ok(parts)
 }
 
 impl fmt::Debug for TopicTable {
@@ -241,7 +260,7 @@ impl TableProvider for TopicTable {
         let columns = self.columns();
         let projection =
             projection.map(Vec::from).unwrap_or_else(|| (0..columns.schema().fields().len()).collect());
-        columns.warn(&self.topic.name, &projection, &Inputs::of(&state.task_ctx()).warnings);
+        columns.check_rounding(&projection)?;
         let filter = prune::predicate(state, columns.schema(), filters);
         let topic = self.topic.clone();
         let action = self.action.clone();
@@ -250,7 +269,7 @@ impl TableProvider for TopicTable {
             topic: self.topic.clone(),
             columns,
             projection,
-            offsets: ranges::count(&offsets),
+            offsets: count_offsets(&offsets).try_into().unwrap_or(u64::MAX),
             is_sampled: !self.action.lock().is_complete,
         };
         Ok(Arc::new(ScanExec::of_partitions(

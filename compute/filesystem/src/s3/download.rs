@@ -9,8 +9,9 @@ use std::io::{self, Read};
 use std::ops::Range;
 
 use bytes::Bytes;
-use object_store::{GetOptions, ObjectStore};
+use object_store::{GetOptions, ObjectMeta, ObjectStore};
 
+use crate::names::changed;
 use crate::s3::location::Location;
 use crate::s3::request::Pending;
 
@@ -29,8 +30,16 @@ pub struct Download {
 }
 
 impl Download {
-    pub fn open(location: Location, range: Range<u64>) -> io::Result<Self> {
+    pub fn version(object: &ObjectMeta) -> String {
+        object.e_tag.clone().unwrap_or_else(|| format!("{} {}", object.size, object.last_modified))
+    }
+
+    /// Fails if a `version` is given, and the object has another one.
+    pub fn open(location: Location, range: Range<u64>, version: Option<&str>) -> io::Result<Self> {
         let object = location.head()?;
+        if version.is_some_and(|version| version != Self::version(&object)) {
+            return Err(changed());
+        }
         let (e_tag, rest) = (object.e_tag, range.start..range.end.min(object.size));
         Ok(Download {
             location,

@@ -105,6 +105,10 @@ impl Location {
         self.request(|store, key| async move { store.put(&key, bytes.into()).await.map(drop) })
     }
 
+    pub fn remove(&self) -> io::Result<()> {
+        self.request(|store, key| async move { store.delete(&key).await })
+    }
+
     pub fn is_object(&self) -> io::Result<bool> {
         match self.head() {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),

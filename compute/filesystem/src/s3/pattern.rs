@@ -3,7 +3,6 @@
 //! Only the folders that could contain a match are listed, each with a request of its own.
 
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
 
 use glob::Pattern;
 use object_store::path::Path as Key;
@@ -64,8 +63,10 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
                 if rest.is_empty() && !is_folder {
                     add_files(&mut found, &folder, &listing, 0, is_match)?;
                 }
-                let unusable = listing.unusable.iter().filter(|other| is_match(other.trim_end_matches('/')));
-                found.skipped.extend(unusable.map(|other| shown(&folder, other)));
+                let can_match = |other: &str| other.ends_with('/') || rest.is_empty() && !is_folder;
+                check_usable(&folder, &listing, |other| {
+                    can_match(other) && is_match(other.trim_end_matches('/'))
+                })?;
                 let below = listing.folders.into_iter().filter(|below| is_match(below.name()));
                 open.extend(below.map(|below| (below, rest)));
             }
@@ -74,19 +75,24 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     Ok(found)
 }
 
-/// Joins `folder` and a name from `Listing::unusable` into a path for messages. Special characters in the
-/// name are escaped.
-fn shown(folder: &Location, name: &str) -> PathBuf {
-    format!("{}/{}", folder.path().display(), name.escape_debug()).into()
+/// Fails if a wanted key cannot be read, because it is not a valid path.
+fn check_usable(folder: &Location, listing: &Listing, is_wanted: impl Fn(&str) -> bool) -> io::Result<()> {
+    let Some(name) = listing.unusable.iter().find(|name| is_wanted(name)) else { return Ok(()) };
+    Err(io::Error::other(format!(
+        "{}/{} is not a valid path: rename it, or leave it out with a pattern such as a*.csv",
+        folder.path().display(),
+        name.escape_debug()
+    )))
 }
 
 /// Adds the files of a folder and of all its subfolders, except hidden ones.
 fn add_folder(found: &mut Matches, folder: &Location, listing: Listing, depth: usize) -> io::Result<()> {
     let is_visible = |name: &str| !is_hidden(name.as_bytes());
     add_files(found, folder, &listing, depth, is_visible)?;
-    let Listing { files, mut folders, unusable } = listing;
+    check_usable(folder, &listing, is_visible)?;
+    let Listing { files, mut folders, .. } = listing;
     let hidden = files.iter().chain(&folders).filter(|one| !is_visible(one.name()));
-    found.skipped.extend(hidden.map(Location::path).chain(unusable.iter().map(|name| shown(folder, name))));
+    found.skipped.extend(hidden.map(Location::path));
     folders.retain(|below| is_visible(below.name()));
     let listings = concurrently(&folders, Location::list)?;
     folders.iter().zip(listings).try_for_each(|(below, listing)| add_folder(found, below, listing, depth + 1))

@@ -50,7 +50,7 @@ pub fn publish(partial: &Location, names: &[Names], output: &Location) -> io::Re
 }
 
 /// Publishes one file as the output. If the server cannot rename, the file is copied after a check that the
-/// name is free; the two steps are not atomic.
+/// name is free. A hidden reservation keeps other jobs from doing the same between these two steps.
 pub fn publish_file(partial: &Location, name: &str, output: &Location) -> io::Result<()> {
     let file = partial.join(name)?;
     let done_before = || match file.head() {
@@ -65,7 +65,19 @@ pub fn publish_file(partial: &Location, name: &str, output: &Location) -> io::Re
         return done_before();
     }
     if !can_rename_folders(partial)? {
-        return copy(&file, output);
+        let reservation = Location::of(&crate::hidden_beside(&output.path(), "partial-reserved")?)?;
+        let reservation = reservation.ok_or_else(|| io::Error::other("it is not in a bucket"))?;
+        reserve(&reservation, partial.name()).map_err(|error| {
+            let holder = reservation.path();
+            io::Error::new(
+                error.kind(),
+                format!("{error}, or a job has reserved it with {}", holder.display()),
+            )
+        })?;
+        let copied =
+            output.exists().and_then(|exists| if exists { done_before() } else { copy(&file, output) });
+        let _ = reservation.remove_all();
+        return copied;
     }
     match rename(&file, output, "")? {
         (status, _) if status.is_success() => Ok(()),
@@ -123,8 +135,10 @@ fn by_renaming(partial: &Location, names: &[Names], output: &Location) -> io::Re
 /// [`COMPLETE`] and then to `output`. The three folders are checked in that order, so that a concurrent move
 /// cannot hide a file.
 fn was_renamed(partial: &Location, names: &[Names], output: &Location) -> io::Result<bool> {
-    let is_left = |file: &Location| names.iter().any(|(name, _)| name == file.name());
-    Ok(!partial.list()?.files.iter().any(is_left) && !partial.join(COMPLETE)?.exists()? && output.exists()?)
+    let is_left = |it: &Location| names.iter().any(|(name, _)| name.split('/').next() == Some(it.name()));
+    let listing = partial.list()?;
+    let has_files = listing.files.iter().chain(&listing.folders).any(is_left);
+    Ok(!has_files && !partial.join(COMPLETE)?.exists()? && output.exists()?)
 }
 
 fn by_copying(partial: &Location, names: &[Names], output: &Location) -> io::Result<()> {
@@ -152,7 +166,7 @@ fn reserve(output: &Location, attempt: &str) -> io::Result<()> {
         }
     }
     let mut owner = vec![];
-    match Download::open(started, 0..attempt.len() as u64 + 1)
+    match Download::open(started, 0..attempt.len() as u64 + 1, None)
         .and_then(|mut file| file.read_to_end(&mut owner))
     {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -161,7 +175,7 @@ fn reserve(output: &Location, attempt: &str) -> io::Result<()> {
     }
 }
 
-fn copy(from: &Location, to: &Location) -> io::Result<()> {
+pub fn copy(from: &Location, to: &Location) -> io::Result<()> {
     let bytes = from.head()?.size;
     if bytes <= SERVER_COPY_BYTES {
         let target = to.key.clone();
@@ -175,6 +189,6 @@ fn copy(from: &Location, to: &Location) -> io::Result<()> {
         };
     }
     let mut upload = Upload::new(to.clone());
-    io::copy(&mut Download::open(from.clone(), 0..u64::MAX)?, &mut upload)?;
+    io::copy(&mut Download::open(from.clone(), 0..u64::MAX, None)?, &mut upload)?;
     upload.finish().map(drop)
 }

@@ -192,7 +192,7 @@ impl Server {
                 io::Error::new(ErrorKind::NotFound, "there is no such object")
             }
             object_store::Error::AlreadyExists { .. } => io::Error::new(ErrorKind::AlreadyExists, text),
-            object_store::Error::Precondition { .. } => io::Error::other("it was replaced while it was read"),
+            object_store::Error::Precondition { .. } => crate::names::changed(),
             _ => io::Error::other(self.cause(&text).unwrap_or(text)),
         }
     }

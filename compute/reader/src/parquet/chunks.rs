@@ -21,7 +21,13 @@ const GAP_BYTES: u64 = 64 << 10;
 pub struct Chunks(Vec<(u64, Bytes)>);
 
 impl Chunks {
-    pub fn fetch(path: &Path, bytes: u64, group: &RowGroupMetaData, leaves: &[usize]) -> Result<Self> {
+    pub fn fetch(
+        path: &Path,
+        bytes: u64,
+        version: Option<&str>,
+        group: &RowGroupMetaData,
+        leaves: &[usize],
+    ) -> Result<Self> {
         let range = |leaf: &usize| {
             let chunk = group.columns().get(*leaf)?;
             let from =
@@ -41,7 +47,7 @@ impl Chunks {
         });
         let read = |range: Range<u64>| {
             let (from, mut part) = (range.start, vec![0; (range.end - range.start) as usize]);
-            File::open_range(path, range)?.read_exact(&mut part)?;
+            File::open_version(path, range, version)?.read_exact(&mut part)?;
             Ok((from, part.into()))
         };
         ranges.into_iter().map(read).collect::<Result<_>>().map(Chunks)

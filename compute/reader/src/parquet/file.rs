@@ -33,7 +33,7 @@ impl ParquetFile {
     /// Fails if the file is missing or damaged.
     pub fn open(path: &Path, bytes: u64) -> Result<Self, Error> {
         let footer = decoding(path, || {
-            let metadata = metadata(path, bytes)?;
+            let metadata = metadata(path, bytes, None)?;
             let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
             let stored = ArrowReaderMetadata::try_new(metadata.clone(), options.clone())?;
             let leaves = Vec::from_iter(int96::leaves(stored.parquet_schema()));
@@ -68,7 +68,7 @@ impl ParquetFile {
     fn open_group(&self, group: usize, mask: &ProjectionMask) -> Result<ParquetRecordBatchReader> {
         let leaves = (0..self.footer.parquet_schema().num_columns()).filter(|leaf| mask.leaf_included(*leaf));
         let row_group = self.footer.metadata().row_group(group);
-        let chunks = Chunks::fetch(&self.path, self.bytes, row_group, &Vec::from_iter(leaves))?;
+        let chunks = Chunks::fetch(&self.path, self.bytes, None, row_group, &Vec::from_iter(leaves))?;
         ParquetRecordBatchReaderBuilder::new_with_metadata(chunks, self.footer.clone())
             .with_row_groups(vec![group])
             .with_projection(mask.clone())

@@ -81,7 +81,6 @@ impl Batches {
         let Form::Parquet { groups, columns, nanoseconds } = &file.form else { return Err(changed()) };
         let footer = match self.footer.take() {
             Some(footer) => footer,
-            None if quorate_filesystem::size(&file.path)? != file.bytes => return Err(changed()),
             None => {
                 let is_view = |at: usize| {
                     let column = columns.get(at).copied().flatten();
@@ -89,7 +88,7 @@ impl Batches {
                         self.layout.columns[column].seen.data_type() == DataType::Utf8View
                     })
                 };
-                typed(metadata(&file.path, file.bytes)?, nanoseconds, is_view)?
+                typed(metadata(&file.path, file.bytes, Some(&file.version))?, nanoseconds, is_view)?
             }
         };
         if footer.metadata().num_row_groups() != groups.len()
@@ -105,7 +104,7 @@ impl Batches {
         let (schema, row_group) = (footer.parquet_schema(), footer.metadata().row_group(group));
         let mask = ProjectionMask::roots(schema, roots);
         let leaves: Vec<usize> = (0..schema.num_columns()).filter(|leaf| mask.leaf_included(*leaf)).collect();
-        let chunks = Chunks::fetch(&file.path, file.bytes, row_group, &leaves)?;
+        let chunks = Chunks::fetch(&file.path, file.bytes, Some(&file.version), row_group, &leaves)?;
         for leaf in int96::leaves(schema).filter(|leaf| mask.leaf_included(*leaf)) {
             if !int96::fits(chunks.clone(), row_group, leaf, nanoseconds.contains(&leaf))? {
                 let name = schema.column(leaf).path().string();

@@ -9,7 +9,7 @@ use quorate_topics::Record;
 use serde::{Deserialize, Serialize};
 
 use super::Identity;
-use crate::warnings::Warnings;
+use crate::error::unreadable;
 
 pub const PARTITION: &str = "partition";
 pub const OFFSET: &str = "offset";
@@ -81,19 +81,27 @@ impl Columns {
         fields.iter().map(named).collect()
     }
 
-    /// Warns of what may surprise a query that reads these columns.
-    pub fn warn(&self, topic: &str, projection: &[usize], warnings: &Warnings) {
-        let named = self.named_fields();
-        warnings.add_rounded(projection.iter().filter_map(|at| named.get(at.checked_sub(COMMON.len())?)));
-        for (field, named) in self.fields.iter().flatten().zip(&named) {
-            let mut read = projection.iter().filter_map(|at| COMMON.get(*at));
-            if let Some(common) = read.find(|common| common.eq_ignore_ascii_case(&field.name)) {
-                warnings.add(format!(
-                    "in the topic {topic}, the column {common} is that of the record. The field {} of its value is the column \"{}\"",
-                    field.name, named.name
-                ));
+    /// Fails if one of these columns would have rounded values.
+    pub fn check_rounding(&self, projection: &[usize]) -> Result<()> {
+        let fields = self.fields.as_deref().unwrap_or_default();
+        let doubt =
+            projection.iter().find_map(|at| fields.get(at.checked_sub(COMMON.len())?)?.rounding_doubt());
+        doubt.map_or(Ok(()), |doubt| Err(unreadable(doubt)))
+    }
+
+    /// Fails if a query that names these columns may mean a field, but would get a column of the record.
+    pub fn check_names(&self, topic: &str, names: &[String]) -> Result<()> {
+        for (field, named) in self.fields.iter().flatten().zip(self.named_fields()) {
+            let common = field.name.to_lowercase();
+            if COMMON.contains(&common.as_str()) && names.contains(&common) && !names.contains(&named.name) {
+                return Err(unreadable(format!(
+                    "in the topic {topic}, {common} may mean the column of the record or a field of its value. The \
+                     field is the column \"{}\", and the option same-names=record selects the other",
+                    named.name
+                )));
             }
         }
+        Ok(())
     }
 }
 

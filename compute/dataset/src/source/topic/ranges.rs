@@ -10,6 +10,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, Int32Array, Int64Array, TimestampMillisecondArray};
 use datafusion::physical_optimizer::pruning::PruningPredicate;
 use quorate_reader::{Bounds, Split};
+use quorate_topics::divide;
 
 use super::Offsets;
 use super::columns::{OFFSET, PARTITION, TIME, UTC};
@@ -96,27 +97,12 @@ pub fn earliest_times(offsets: &Offsets, filter: &PruningPredicate) -> BTreeMap<
     offsets.keys().copied().zip(times).filter(|(_, time)| *time > 0).collect()
 }
 
-pub fn count(offsets: &Offsets) -> u64 {
-    offsets.values().map(|range| range.end.abs_diff(range.start)).sum()
-}
-
 /// Divides offsets evenly among tasks. The `file` of a split is a partition of the topic.
-pub fn splits(offsets: &Offsets, tasks: usize) -> Vec<Vec<Split>> {
-    let per_task = count(offsets).div_ceil(tasks as u64).max(1);
-    let mut splits = vec![vec![]; tasks];
-    let mut before = 0;
-    for (partition, range) in offsets {
-        let mut from = range.start as u64;
-        let end = range.end as u64;
-        while from < end {
-            let to = end.min(from + per_task - before % per_task);
-            splits[(before / per_task) as usize].push(Split {
-                file: *partition as usize,
-                from,
-                to: Some(to),
-            });
-            (before, from) = (before + to - from, to);
-        }
-    }
-    splits
+pub fn splits(parts: &[(i32, Range<i64>)], tasks: usize) -> Vec<Vec<Split>> {
+    let split = |(partition, range): (i32, Range<i64>)| Split {
+        file: partition as usize,
+        from: range.start as u64,
+        to: Some(range.end as u64),
+    };
+    divide(parts, tasks).into_iter().map(|task| task.into_iter().map(split).collect()).collect()
 }

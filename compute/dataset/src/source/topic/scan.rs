@@ -52,7 +52,9 @@ impl Scan for TopicScan {
     fn bytes(&self) -> usize {
         /// A guess at the size of a column's value.
         const VALUE_BYTES: usize = 16;
-        (self.offsets as usize).saturating_mul(self.projection.len() * VALUE_BYTES)
+        /// DataFusion adds and multiplies such estimates.
+        const MAX_BYTES: usize = 1 << 48;
+        (self.offsets as usize).saturating_mul(self.projection.len() * VALUE_BYTES).min(MAX_BYTES)
     }
 
     fn is_sampled(&self) -> bool {

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 
 use parking_lot::Mutex;
-use quorate_filesystem::Scratch;
+
+use crate::Scratch;
 
 /// A folder that exists only while it has entries. If its process is killed meanwhile, it is removed by the
 /// next process of this host that creates such a folder beside it.
@@ -37,10 +38,7 @@ struct EntryCount(Arc<TemporaryFolder>);
 impl TemporaryFolder {
     /// Prepares a folder in `parent`, which must exist. Nothing is created on disk yet.
     pub fn new(parent: PathBuf) -> Arc<Self> {
-        // Some shared file systems do not show a lock to other hosts, which would take the folder for
-        // abandoned.
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let prefix = format!("quorate-temporary-{}+", host.trim().replace('/', "-"));
+        let prefix = Scratch::prefix_of_host("quorate-temporary");
         Arc::new(TemporaryFolder { parent, prefix, clean_up: Once::new(), state: Mutex::default() })
     }
 
