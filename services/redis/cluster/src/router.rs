@@ -319,7 +319,10 @@ impl Router {
         if !self.identity.is_provisional() {
             self.home = topology.home();
         }
-        self.lanes.iter_mut().for_each(|lane| lane.is_retired = topology.owner(lane.shard).is_none());
+        for lane in &mut self.lanes {
+            lane.is_retired = topology.owner(lane.shard).is_none();
+            lane.has_been_own |= lane.connection.gets_pushes() && self.topology.is_own(lane.shard);
+        }
         if topology.reading != self.topology.reading {
             self.map_proof = Proof::None;
         }

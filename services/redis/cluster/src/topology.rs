@@ -186,6 +186,11 @@ impl Topology {
         self.master_of(self.layout.member)
     }
 
+    /// Returns true if this node, or its master, has the shard's slots.
+    pub(crate) fn is_own(&self, shard: ShardId) -> bool {
+        self.owner(shard) == Some(self.own_master())
+    }
+
     pub(crate) fn slot_count(&self, shard: ShardId) -> usize {
         self.layout.ranges.iter().filter(|(_, id)| *id == shard).map(|(range, _)| range.len()).sum()
     }

@@ -130,7 +130,13 @@ impl Router {
     fn on_push(&mut self, at: usize, message: Bytes) {
         // A new session is told to drop all cached keys, but the client has none of this shard yet.
         let is_new = !self.lanes[at].connection.is_authenticated();
-        if is_new || self.is_abandoned || self.is_winding_down || self.is_foreign_event(at, &message) {
+        if is_new || self.is_abandoned || self.is_winding_down {
+            return;
+        }
+        if self.is_foreign_event(at, &message) {
+            // The client may not listen at the node to which the shard has moved.
+            let lane = &self.lanes[at];
+            self.is_closing |= lane.has_been_own || self.topology.is_own(lane.shard);
             return;
         }
         if self.pushed_bytes > MAX_PUSHED_BYTES {

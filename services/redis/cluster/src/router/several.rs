@@ -26,7 +26,7 @@ const MAX_SPLIT_KEYS: usize = 100_000;
 impl Router {
     pub(super) fn shards_in(&self, scope: Scope) -> Vec<ShardId> {
         let topology = &self.topology;
-        let is_own = |shard| self.is_proxy || topology.owner(shard) == Some(topology.own_master());
+        let is_own = |shard| self.is_proxy || topology.is_own(shard);
         let unconfirmed = |shard| {
             self.find_lane(shard)
                 .map_or(Unconfirmed::None, |at| Unconfirmed::of(self.lanes[at].connection.session()))

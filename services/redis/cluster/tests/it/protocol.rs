@@ -97,6 +97,23 @@ fn messages_come_from_all_shards_and_notifications_from_the_node() {
 }
 
 #[test]
+fn a_subscriber_is_closed_when_it_misses_an_event_of_a_shard_that_has_left_its_node() {
+    let mut world = World::new(false);
+    world.set_leader(1, Some(1));
+    world.configure("notify-keyspace-events", "E$");
+    world.check(1, "SUBSCRIBE __keyevent@0__:set", "[subscribe __keyevent@0__:set 1]");
+    world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
+    world.hand_over(1, 2);
+    // Members forward the requests for a slot that migrates.
+    world.layout.migrating = Some(7365..=15495);
+    world.announce();
+    world.check(2, "SET a 1", "OK");
+    assert!(world.closed.is_empty(), "the node has never had that shard");
+    world.check(2, "SET c 1", "OK");
+    assert_eq!(Vec::from_iter(world.closed), [1]);
+}
+
+#[test]
 fn a_client_with_an_outdated_map_is_refused_until_it_reads_the_map_again() {
     let mut world = World::new(false);
     world.set_leader(1, Some(1));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_cache::Request;
 use quorate_commands::shard_steps::{ShardReply, ShardStep};
-use quorate_commands::{Conditions, Engine, Origin, Response, ShardRole, new_session};
+use quorate_commands::{Conditions, Engine, Origin, Reason, Response, ShardRole, new_session};
 use quorate_protocol::Random;
 use quorate_redis_cluster::{Host, Layout, Node, Readers, Router, Shard, ShardId, Status, Topology};
 use quorate_resp::{Frame, encode_request};
@@ -213,6 +213,17 @@ impl World {
             self.replicas[shard].requests.clear();
             self.routers.iter_mut().for_each(|router| router.on_lost(member, self.now_ms));
         }
+    }
+
+    /// Moves a leadership as planned, so that the clients miss nothing.
+    pub fn hand_over(&mut self, shard: usize, leader: u64) {
+        let replica = &mut self.replicas[shard];
+        for (client, attachment) in replica.attachments.into_iter().enumerate().filter(|it| it.1 > 0) {
+            replica.engine.detach(client as u64);
+            replica.responses.push_back((client, attachment, Response::Detached(Reason::SteppedDown)));
+        }
+        self.set_leader(shard, Some(leader));
+        self.settle();
     }
 
     /// Polls the routers, and passes one message on. Returns false if nothing was to be done.
