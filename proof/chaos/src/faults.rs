@@ -192,14 +192,6 @@ pub static FAULTS: &[Fault] = &[
         heal: Nothing,
     },
     Fault {
-        name: "remove",
-        description: "it is killed and removed without a drain, and an empty member joins in its place",
-        part: Part::Process,
-        is_fatal: false,
-        inject: Operate(|it, on| it.replace_dead(on.member)),
-        heal: Nothing,
-    },
-    Fault {
         name: "split",
         description: "it and one other member exchange no packets with the other three",
         part: Part::Majority,

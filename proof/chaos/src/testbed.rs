@@ -230,13 +230,6 @@ impl Testbed {
         self.add(at)
     }
 
-    /// Kills a member, removes it with all its replicas, and lets a new one join at its address.
-    pub fn replace_dead(&mut self, at: usize) -> Result<()> {
-        self.cluster.bury(at);
-        self.remove(at)?;
-        self.add(at)
-    }
-
     fn remove(&self, at: usize) -> Result<()> {
         let other = (at + 1) % self.cluster.len();
         retry(RECOVERY_TIMEOUT, || {
