@@ -18,15 +18,15 @@ def plus_in_a_copy(it: Setting) -> None:
     for key in ["a b", "a+b", "c+d"]:
         it.put(key, key.encode())
     same([copy(it, source) for source in ["a+b", "a%2Bb", "a%20b", "a+b?versionId=null"]], [b"a b", b"a+b", b"a b", b"a b"])
-    same([copy(it, source) for source in ["c+d", "c%20d", "e+f"]], [b"c+d", "NoSuchKey", "NoSuchKey"])
+    same([copy(it, source) for source in ["c+d", "c%20d", "e+f"]], ["NoSuchKey"] * 3)
     upload = it.s3.create_multipart_upload(**it.at("parts"))["UploadId"]
     part = it.signed("PUT", f"/{it.bucket}/parts?partNumber=1&uploadId={upload}", b"", {"x-amz-copy-source": f"{it.bucket}/a+b"})
     assert it.s3.head_object(**it.at("a b"))["ETag"].encode() in part.body
     writer = it.create_key("--write", it.bucket)
     it.set_policy(("Deny", "GetObject", "/a b"), ("Deny", "GetObject", "/c d"))
-    same([copy(it, source, writer) for source in ["a+b", "c+d"]], ["AccessDenied", b"c+d"])
+    same([copy(it, source, writer) for source in ["a+b", "c+d"]], ["AccessDenied"] * 2)
     it.set_policy(("Deny", "GetObject", "/a+b"), ("Deny", "GetObject", "/c+d"))
-    same([copy(it, source, writer) for source in ["a+b", "c+d"]], [b"a b", "AccessDenied"])
+    same([copy(it, source, writer) for source in ["a+b", "c%2Bd"]], [b"a b", "AccessDenied"])
 
 
 def plus_in_a_rename(it: Setting) -> None:
@@ -37,7 +37,8 @@ def plus_in_a_rename(it: Setting) -> None:
         return it.signed("PUT", f"/{it.bucket}/{key}?renameObject", b"", {"x-amz-rename-source": source}).code
 
     same({rename("a+b", "1"), rename("c+d/", "3/")}, {"InvalidArgument"})
-    same({rename("a%20b", "1"), rename("a+b", "2"), rename("c%2Bd/", "4/"), rename("c+d/", "3/")}, {"200"})
+    same([rename("a%20b", "1"), rename("a+b", "2")], ["200", "InvalidArgument"])
+    same({rename("a%2Bb", "2"), rename("c%2Bd/", "4/"), rename("c+d/", "3/")}, {"200"})
     same([it.get(key) for key in ["1", "2", "3/x", "4/x"]], [b"a b", b"a+b", b"c d/x", b"c+d/x"])
 
 

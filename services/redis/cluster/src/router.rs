@@ -10,7 +10,7 @@ mod sessions;
 mod several;
 mod transactions;
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::task::Poll;
@@ -143,6 +143,8 @@ pub struct Router {
     provisional_login: Option<Bytes>,
     /// A shard at which the client has subscriptions.
     subscribed_at: Option<ShardId>,
+    /// The shards that the subscriptions leave out, because they were down.
+    skipped_shards: BTreeSet<ShardId>,
     is_reconciled: bool,
     transaction: Option<Transaction>,
     watch: Option<Watch>,
@@ -195,6 +197,7 @@ impl Router {
             is_probed: false,
             provisional_login: None,
             subscribed_at: None,
+            skipped_shards: BTreeSet::new(),
             is_reconciled: true,
             transaction: None,
             watch: None,

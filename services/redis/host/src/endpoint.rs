@@ -1,11 +1,14 @@
 //! What stands behind a client's socket: a session at one cache, or a router over the shards of one.
 
 use std::collections::VecDeque;
-use std::task::Context;
+use std::future::poll_fn;
+use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
 
 use crate::session::{Progress, Session};
+
+const MAX_REPLY_BYTES: usize = 64 << 20;
 
 pub trait Endpoint {
     /// Whether a client that stops reading its output is closed even while its session is open.
@@ -41,6 +44,32 @@ pub trait Endpoint {
         Self: Sized,
     {
     }
+}
+
+/// Ends the input of an operator's session, and returns its replies.
+pub async fn collect_replies(mut session: impl Endpoint) -> Result<Bytes, &'static str> {
+    let mut replies = Vec::new();
+    session.end_input();
+    poll_fn(|context| {
+        let progress = session.advance();
+        let before = replies.len();
+        session.output().iter().for_each(|bytes| replies.extend_from_slice(bytes));
+        session.on_written(replies.len() - before);
+        Poll::Ready(match progress {
+            _ if replies.len() > MAX_REPLY_BYTES => Err("the cache's replies are too large"),
+            Progress::Closed if session.is_idle() => Ok(std::mem::take(&mut replies).into()),
+            Progress::Closed => Err("the cache has no leader that serves it, or has just lost it"),
+            Progress::Aborted => Err("the cache has been deleted"),
+            Progress::Waiting(until_ms) if replies.len() == before && session.park(until_ms, context) => {
+                return Poll::Pending;
+            }
+            Progress::Waiting(_) | Progress::Sent => {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+        })
+    })
+    .await
 }
 
 impl Endpoint for Session {

@@ -82,7 +82,11 @@ impl Frontend for CacheFrontend {
             let origin = Origin { address, local_address, is_operator: false };
             let client = open.client();
             let Some(serve) = self.start(id, origin, socket, client.clone()) else { return };
-            let served = self.shared.threads().near(self.route.home, id).spawn(contain_future(serve));
+            let serving = Arc::clone(&self.shared.serving);
+            let served = self.shared.threads().near(self.route.home, id).spawn(async move {
+                let _serving = serving;
+                contain_future(serve).await
+            });
             let evict = async {
                 client.ended().await;
                 self.route.post(id, Mail::Abort);

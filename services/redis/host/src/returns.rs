@@ -1,4 +1,7 @@
 //! Gives back what a client has popped, if its connection ends before the replies have been written.
+//!
+//! A return is repeated until it succeeds or the cache is deleted. That includes one whose outcome is
+//! unknown, since a job that comes twice does less harm than one that is lost.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -6,18 +9,19 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Origin, Pops};
+use quorate_commands::{ClientId, Pops};
 use quorate_kv::levels;
+use quorate_node::groups::GroupId;
 
-use crate::endpoint::Endpoint;
-use crate::route::Route;
+use crate::buffers::Usage;
+use crate::endpoint::{Endpoint, collect_replies};
+use crate::mailbox::Mailbox;
+use crate::route::{Mail, Route};
 use crate::routed::Routed;
 use crate::session::Progress;
 use crate::shared::Shared;
+use crate::time::monotonic_ms;
 
-/// The errors after which a request has had no effect, and may succeed later.
-const TRANSIENT: [&str; 3] = ["-MASTERDOWN", "-TRYAGAIN", "-LOADING Redis"];
-const ATTEMPTS: usize = 600;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs an abandoned session to its end in the background, and then undoes its pops.
@@ -30,7 +34,9 @@ pub fn spawn<E: Endpoint + Send + 'static>(
     if shared.cluster.node.level.get() < levels::CACHE_POP_RETURNS {
         return;
     }
+    let returning = Arc::clone(&shared.returning);
     tokio::spawn(async move {
+        let _returning = returning;
         poll_fn(|context| match session.advance() {
             Progress::Closed | Progress::Aborted => Poll::Ready(()),
             Progress::Waiting(until_ms) if session.park(until_ms, context) => Poll::Pending,
@@ -42,24 +48,80 @@ pub fn spawn<E: Endpoint + Send + 'static>(
         .await;
         let pops = take_pops(&mut session);
         drop(session);
-        for request in pops.into_returns() {
-            if let Err(why) = give_back(&shared, &first, &request).await {
-                tracing::warn!(group = first.group, why, "what a closed client has popped may be lost");
-            }
+        let requests = pops.into_returns();
+        let id = shared.new_id();
+        let mailbox = first.join(id);
+        charge(&first, id, &requests);
+        for request in requests {
+            give_back(&mailbox, first.group, || {
+                let mut proxy = Routed::for_returns(&shared, &first);
+                proxy.input().extend_from_slice(&request);
+                // There is no timeout, after which a slow leader would get the request twice.
+                collect_replies(proxy)
+            })
+            .await;
         }
+        first.leave(id);
     });
 }
 
-async fn give_back(shared: &Arc<Shared>, first: &Arc<Route>, request: &Bytes) -> Result<(), String> {
-    let mut reply = Bytes::new();
-    for _ in 0..ATTEMPTS {
-        let origin = Origin { is_operator: true, ..Origin::default() };
-        let proxy = Routed::proxy(shared, first, shared.new_id(), origin);
-        reply = shared.converse(first, proxy, request).await.map_err(|error| error.0)?;
-        if !TRANSIENT.iter().any(|code| reply.starts_with(code.as_bytes())) {
-            break;
+/// Counts the requests as replies that must be kept, so that the leader refuses large removals at the limit.
+fn charge(route: &Route, id: ClientId, requests: &[Bytes]) {
+    let bytes = requests.iter().map(|request| request.len() as u64).sum();
+    let usage = Usage { bytes, output_bytes: bytes, has_removals: true, is_pinned: true, ..Usage::default() };
+    route.charge(id, usage, monotonic_ms());
+}
+
+async fn give_back<F: Future<Output = Result<Bytes, &'static str>>>(
+    mailbox: &Mailbox<Mail>,
+    group: GroupId,
+    mut attempt: impl FnMut() -> F,
+) {
+    let mut has_warned = false;
+    loop {
+        let why = match attempt().await {
+            // A value of another type has replaced the key, and would have replaced these elements, too.
+            Ok(reply) if reply.starts_with(b":") || reply.starts_with(b"-WRONGTYPE") => return,
+            Ok(reply) => reply.trim_ascii().escape_ascii().to_string(),
+            Err(why) => why.to_owned(),
+        };
+        let mut mail = Vec::new();
+        mailbox.take(&mut mail);
+        if let Some(deleted) = mail.into_iter().find(|mail| matches!(mail, Mail::Deleted(_))) {
+            // The requests that follow must see it, too.
+            return mailbox.post(deleted);
+        }
+        if !std::mem::replace(&mut has_warned, true) {
+            tracing::warn!(group, why, "what a closed client has popped cannot be put back yet");
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    if reply.starts_with(b":") { Ok(()) } else { Err(reply.trim_ascii().escape_ascii().to_string()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the number of attempts that a request gets, if they have these outcomes.
+    async fn attempts(mailbox: &Mailbox<Mail>, outcomes: &[Result<&'static str, &'static str>]) -> usize {
+        let mut count = 0;
+        give_back(mailbox, 1, || {
+            count += 1;
+            std::future::ready(outcomes[count - 1].map(Bytes::from))
+        })
+        .await;
+        count
+    }
+
+    #[tokio::test]
+    async fn a_return_is_repeated_until_it_succeeds_or_the_cache_is_deleted() {
+        let route = Route::new(1, 0);
+        let mailbox = route.join(1);
+        assert_eq!(attempts(&mailbox, &[Ok("-UNCERTAIN"), Err("no leader"), Ok(":1")]).await, 3);
+        assert_eq!(attempts(&mailbox, &[Ok("-WRONGTYPE")]).await, 1);
+        route.close();
+        for _ in 0..2 {
+            assert_eq!(attempts(&mailbox, &[Err("deleted")]).await, 1);
+        }
+    }
 }

@@ -132,6 +132,14 @@ impl Routed {
         Routed::create(shared, first, id, origin, false)
     }
 
+    /// Creates an operator's proxy that ignores [`Mail::Abort`], which would leave its outcome unknown.
+    pub fn for_returns(shared: &Arc<Shared>, first: &Arc<Route>) -> Routed {
+        let origin = Origin { is_operator: true, ..Origin::default() };
+        let mut proxy = Routed::proxy(shared, first, shared.new_id(), origin);
+        proxy.is_abandoned = true;
+        proxy
+    }
+
     fn create(
         shared: &Arc<Shared>,
         first: &Arc<Route>,

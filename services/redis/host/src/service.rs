@@ -2,10 +2,8 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -25,7 +23,7 @@ use quorate_node::{Cluster, Service};
 use quorate_protocol::NodeId;
 use quorate_storage::{StorageError, Store};
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, collect_replies};
 use crate::export::JournalFormat;
 use crate::frontend::{self, CacheFrontend};
 use crate::holders::Holders;
@@ -36,16 +34,18 @@ use crate::resharding;
 use crate::route::Route;
 use crate::routed::Routed;
 use crate::runner::Runner;
-use crate::session::{Progress, Session};
+use crate::session::Session;
 use crate::shared::Shared;
 
 /// How long a replica that stops waits for the outcome of its last calls.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The limits of an operator's requests.
+/// How long a stopping member waits for popped elements to be put back. This outlasts an election.
+const RETURNS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time limit of an operator's requests.
 const EXECUTE_TIMEOUT: Duration = Duration::from_secs(30);
-const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// Not all requests were answered. They may have been executed. The text says why.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -136,6 +136,16 @@ impl RedisService {
         self.shared.routes.read().get(&group)?.runner()
     }
 
+    /// Waits until this member's replicas have finished their writes, and its links have sent everything.
+    fn await_settled(&self) {
+        let mut runners: Vec<_> =
+            self.shared.all_routes().iter().filter_map(|route| route.runner()).collect();
+        await_handover(HANDOVER_TIMEOUT, &mut || {
+            runners.retain(|runner| !runner.is_settled());
+            runners.is_empty() && self.shared.links.read().values().all(|link| link.is_idle())
+        });
+    }
+
     fn frontend(&self, route: &Arc<Route>) -> Arc<dyn Frontend> {
         let connections =
             self.shared.connections.get_or_init(|| frontend::connections(&self.shared.cluster.node));
@@ -171,33 +181,8 @@ impl Shared {
     }
 }
 
-async fn collect_replies(mut session: impl Endpoint) -> Result<Bytes, &'static str> {
-    let mut replies = Vec::new();
-    session.end_input();
-    poll_fn(|context| {
-        let progress = session.advance();
-        let before = replies.len();
-        session.output().iter().for_each(|bytes| replies.extend_from_slice(bytes));
-        session.on_written(replies.len() - before);
-        Poll::Ready(match progress {
-            _ if replies.len() > MAX_REPLY_BYTES => Err("the cache's replies are too large"),
-            Progress::Closed if session.is_idle() => Ok(std::mem::take(&mut replies).into()),
-            Progress::Closed => Err("the cache has no leader that serves it, or has just lost it"),
-            Progress::Aborted => Err("the cache has been deleted"),
-            Progress::Waiting(until_ms) if replies.len() == before && session.park(until_ms, context) => {
-                return Poll::Pending;
-            }
-            Progress::Waiting(_) | Progress::Sent => {
-                context.waker().wake_by_ref();
-                return Poll::Pending;
-            }
-        })
-    })
-    .await
-}
-
-fn await_handover(is_done: &mut dyn FnMut() -> bool) {
-    let deadline = Instant::now() + HANDOVER_TIMEOUT;
+fn await_handover(timeout: Duration, is_done: &mut dyn FnMut() -> bool) {
+    let deadline = Instant::now() + timeout;
     while !is_done() && Instant::now() < deadline {
         std::thread::sleep(HANDOVER_INTERVAL);
     }
@@ -262,7 +247,7 @@ impl Service for RedisService {
         else {
             return;
         };
-        await_handover(&mut || {
+        await_handover(HANDOVER_TIMEOUT, &mut || {
             self.shared.cluster.successor(&replica).inspect(|successor| runner.resign(*successor));
             !replica.leadership.is_leader() && runner.is_settled()
         });
@@ -371,12 +356,19 @@ impl Service for RedisService {
     fn hand_over(&self) {
         self.shared.links.read().values().for_each(|link| link.disable_flow_control());
         self.shared.report(|health| health.tables.clear());
-        let mut runners: Vec<_> =
-            self.shared.all_routes().iter().filter_map(|route| route.runner()).collect();
-        await_handover(&mut || {
-            runners.retain(|runner| !runner.is_settled());
-            runners.is_empty() && self.shared.links.read().values().all(|link| link.is_idle())
-        });
+        self.await_settled();
+        let Shared { serving, returning, .. } = &*self.shared;
+        if Arc::strong_count(serving) == 1 && Arc::strong_count(returning) == 1 {
+            return;
+        }
+        // The remaining clients have not read their replies in time.
+        self.shared.all_routes().iter().for_each(|route| route.abort_sessions());
+        await_handover(HANDOVER_TIMEOUT, &mut || Arc::strong_count(serving) == 1);
+        await_handover(RETURNS_TIMEOUT, &mut || Arc::strong_count(returning) == 1);
+        if Arc::strong_count(returning) > 1 {
+            tracing::warn!("what closed clients have popped may be lost: their cache takes no writes");
+        }
+        self.await_settled();
     }
 
     fn stop(&self) {

@@ -41,6 +41,10 @@ pub struct Shared {
     pub connections: OnceLock<Arc<Connections>>,
     /// Locked while the maps that programs have read are saved.
     pub has_unsaved_readers: Mutex<bool>,
+    /// Each task that serves a Redis client holds a clone, so that a stopping member can wait for them.
+    pub serving: Arc<()>,
+    /// Like `serving`, for the tasks that give back popped elements.
+    pub returning: Arc<()>,
     next_id: AtomicU64,
     threads: OnceLock<Threads>,
 }
@@ -61,6 +65,8 @@ impl Shared {
             health: Mutex::default(),
             connections: OnceLock::new(),
             has_unsaved_readers: Mutex::default(),
+            serving: Arc::default(),
+            returning: Arc::default(),
             next_id: (1 + (secret_number() >> 12)).into(),
             threads: OnceLock::new(),
         });

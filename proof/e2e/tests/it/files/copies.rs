@@ -1,11 +1,11 @@
-//! Tests slow copies of objects. If a copy takes long, the member must begin its answer before the copy is
+//! Tests copies of objects. If a copy takes long, the member must begin its answer before the copy is
 //! done, so that the client is not left waiting in silence.
 
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
 use quorate_harness::Cluster;
-use quorate_harness::s3::Request;
+use quorate_harness::s3::{Failure, Request};
 
 use super::store::{BLOCK_BYTES, BUCKET, Store, content};
 
@@ -35,4 +35,26 @@ fn a_long_copy_begins_its_answer_before_it_has_a_result() {
     let answer = answers.find(|answer| answer.header("content-length").is_none()).expect("an early answer");
     assert!(answer.element("ETag").is_some(), "{}", answer.text());
     assert!(store.cluster.s3(0).get("other", "copy").expect("a get").is_some_and(|copy| copy.body == data));
+}
+
+#[test]
+fn a_plus_in_a_source_never_names_the_object_with_the_plus() {
+    let store = Store::of(Cluster::start(Store::setup(1, "raft")));
+    let mut s3 = store.cluster.s3(0);
+    s3.put(BUCKET, "a+b", b"plus").expect("a put");
+    let mut code = |header: &str, name: &str| {
+        let mut request = Request::new("PUT", &format!("/{BUCKET}/new"));
+        if header == "x-amz-rename-source" {
+            request = request.query("renameObject", "");
+        }
+        match s3.send(&request.header(header, &format!("/{BUCKET}/{name}"))) {
+            Ok(_) => None,
+            Err(Failure::Refused(answer)) => answer.element("Code"),
+            Err(other) => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(code("x-amz-copy-source", "a+b").as_deref(), Some("NoSuchKey"));
+    assert_eq!(code("x-amz-rename-source", "a+b").as_deref(), Some("InvalidArgument"));
+    assert_eq!(code("x-amz-copy-source", "a%2Bb"), None);
+    assert_eq!(code("x-amz-rename-source", "a%2Bb"), None);
 }

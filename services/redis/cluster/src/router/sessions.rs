@@ -58,6 +58,7 @@ impl Router {
         if is_reset {
             self.watch = None;
             self.subscribed_at = None;
+            self.skipped_shards.clear();
             self.lanes.iter_mut().for_each(|lane| lane.shard_channels = 0);
         }
         self.attach_for_tracking();
@@ -82,16 +83,22 @@ impl Router {
         }
     }
 
-    /// Extends subscriptions and tracking to the shards that have appeared or recovered.
+    /// Extends subscriptions to new shards, and tracking also to those that have recovered.
     pub(super) fn reconcile(&mut self) {
         self.is_reconciled = true;
+        // A shard may have published messages before this member could reach it again.
+        if self.skipped_shards.iter().any(|shard| !self.topology.is_down(*shard, self.now_ms)) {
+            self.is_closing = true;
+            return;
+        }
         if !self.is_authenticated() || self.identity.is_provisional() {
             return;
         }
         if self.subscribed_at.is_some() {
             let mut all = self.lanes.iter().map(|lane| resubscriptions(lane.connection.session()));
             let requests = all.find(|requests| !requests.is_empty()).unwrap_or_default();
-            for shard in self.available_shards().into_iter().filter(|_| !requests.is_empty()) {
+            let shards = if requests.is_empty() { Vec::new() } else { self.skip_down_shards() };
+            for shard in shards {
                 if resubscriptions(self.lane(shard).connection.session()).is_empty() {
                     self.add_job(Finish::Internal { is_required: true });
                     requests
@@ -123,14 +130,16 @@ impl Router {
         }
     }
 
-    /// Returns the shards that have a leader, or may be about to elect one.
-    fn available_shards(&self) -> Vec<ShardId> {
+    /// Returns the shards that have a leader, or may be about to elect one, and notes the others as skipped.
+    fn skip_down_shards(&mut self) -> Vec<ShardId> {
         let all = self.topology.layout.shards.iter().map(|shard| shard.id);
-        all.filter(|shard| !self.topology.is_down(*shard, self.now_ms)).collect()
+        let (down, available): (Vec<_>, Vec<_>) = all.partition(|it| self.topology.is_down(*it, self.now_ms));
+        self.skipped_shards.extend(down);
+        available
     }
 
     pub(super) fn subscribe(&mut self, request: &Bytes) {
-        let shards = self.available_shards();
+        let shards = self.skip_down_shards();
         self.add_confirmed_job(Finish::Subscription, &shards, request);
     }
 
@@ -154,6 +163,9 @@ impl Router {
     pub(super) fn note_subscriptions(&mut self) {
         self.subscribed_at =
             self.lanes.iter().find(|it| !it.is_retired && it.has_subscriptions()).map(|it| it.shard);
+        if self.subscribed_at.is_none() {
+            self.skipped_shards.clear();
+        }
     }
 
     /// Joins confirmations, and makes them count the client's shard channels at all shards.

@@ -16,13 +16,29 @@ fn a_failed_shard_costs_only_its_own_requests() {
     world.check(2, "GET c; GET b; CLIENT SETNAME n", "MASTERDOWN; MASTERDOWN; 1; OK");
     world.check(2, "WAITAOF 1 0 0", "[1 0]");
     assert!(world.ask(2, "INFO cluster").contains("quorate_shards_missing:1"));
-    world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
     world.stalled.clear();
     world.set_leader(1, Some(2));
     world.settle();
+    world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
     world.check(1, "MULTI; INCR c; PUBLISH news x; EXEC", "OK; QUEUED; QUEUED; [1 1]");
     world.set_leader(1, None);
     world.check(3, "", "[message news x]");
+    assert_eq!(Vec::from_iter(world.closed), [3]);
+}
+
+#[test]
+fn a_subscriber_that_has_skipped_a_shard_is_closed_when_that_returns() {
+    let mut world = World::new(true);
+    world.set_leader(1, None);
+    world.now_ms += 7_000;
+    world.check(2, "SUBSCRIBE news; UNSUBSCRIBE news", "[subscribe news 1]; [unsubscribe news 0]");
+    world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
+    world.announce();
+    world.check(1, "PUBLISH news x", "1");
+    world.check(3, "", "[message news x]");
+    assert!(world.closed.is_empty());
+    world.set_leader(1, Some(2));
+    world.settle();
     assert_eq!(Vec::from_iter(world.closed), [3]);
 }
 

@@ -25,7 +25,7 @@ use super::Call;
 use super::answer::{answer, with_header};
 use super::keep_alive::keep_alive;
 use super::multipart::PartOf;
-use super::source::{Readings, find_readings, with_spaces};
+use super::source::with_spaces;
 use super::write::{Destination, MAX_PUT_BYTES, Sink, Verified, check_early};
 use crate::access::{Found, Rights, Write};
 use crate::action::{Action, Resource};
@@ -49,7 +49,6 @@ const METADATA_DIRECTIVE: &str = "x-amz-metadata-directive";
 const TAGGING_DIRECTIVE: &str = "x-amz-tagging-directive";
 
 /// The object that `x-amz-copy-source` names.
-#[derive(Clone)]
 struct Location {
     bucket: Box<str>,
     key: Box<str>,
@@ -185,21 +184,16 @@ impl Call<'_> {
     /// on it. Returns it with its cipher and location.
     async fn source(&self) -> S3Result<(Found, Option<Cipher>, Location)> {
         let named = header(&self.headers, "x-amz-copy-source").unwrap_or_default();
-        let literal = Location::parse(named)?;
-        let spaced = Location::parse(&with_spaces(named))?;
-        let rights = self.gate.rights(self.caller(), &spaced.bucket).await?;
-        let names = (Resource::Object(&spaced.key), Resource::Object(&literal.key));
-        let readings = find_readings(&rights, names, parse_version(spaced.version_id.as_deref())?).await;
-        let is_literal = readings.map_err(|error| spaced.name_in(error))? == Readings::Literal;
-        let at = if is_literal { &literal } else { &spaced };
-        let found = rights.find(Action::GetObject, &at.key, spaced.version_id.as_deref()).await;
+        let at = Location::parse(&with_spaces(named))?;
+        let rights = self.gate.rights(self.caller(), &at.bucket).await?;
+        let found = rights.find(Action::GetObject, &at.key, at.version_id.as_deref()).await;
         let mut found = found.map_err(|error| at.name_in(error))?;
         let customers = self.check_customer_key(&found.object.attributes, OF_SOURCE)?;
         if let Some(condition) = unmodified_by(&self.headers, OF_COPY, &found.object.summary)? {
             return Err(failed(condition));
         }
         let cipher = self.cipher(customers, &mut found.bucket, &found.object.attributes).await?;
-        Ok((found, cipher, at.clone()))
+        Ok((found, cipher, at))
     }
 
     fn is_replaced(&self, directive: &str) -> S3Result<bool> {

@@ -2,10 +2,6 @@
 //! and also renames folders.
 //!
 //! All of a request's preconditions are evaluated when the command is applied.
-//!
-//! A `+` in the source's name is ambiguous: it can mean a space or a literal plus. If a single object is
-//! renamed and `+` is taken as a literal plus, the command also checks that no object has the same name with
-//! spaces instead.
 
 use bytes::Bytes;
 use quorate_files::{Bucket, Changed, Command, Condition, Operation, Outcome, Token};
@@ -14,7 +10,7 @@ use s3s::{Body, S3Response, S3Result, s3_error};
 
 use super::Call;
 use super::checked::Checked;
-use super::source::{Readings, find_readings, with_spaces};
+use super::source::{is_ambiguous, with_spaces};
 use crate::access::{Move, Rights};
 use crate::action::{Action, Resource};
 use crate::conditions::{if_match, of_write_headers};
@@ -95,26 +91,6 @@ fn digest_of(fields: &[Option<&str>]) -> Bytes {
     Bytes::copy_from_slice(digest(&SHA256, text.as_bytes()).as_ref())
 }
 
-/// Decides whether `+` in the source's name means a space (`spaced`) or a plus (`literal`). Fails if objects
-/// with both names exist, because either choice could then move the wrong object. Worse, a retry of the
-/// request would move the other object to the same destination, and overwrite the first.
-async fn choose<'a>(
-    rights: &Rights<'_>,
-    spaced: &'a str,
-    literal: &'a str,
-    is_folder: bool,
-) -> S3Result<&'a str> {
-    let names = (resource(spaced, is_folder), resource(literal, is_folder));
-    match find_readings(rights, names, None).await? {
-        Readings::Spaced => Ok(spaced),
-        Readings::Literal => Ok(literal),
-        Readings::Both => Err(s3_error!(
-            InvalidArgument,
-            "both {spaced:?} and {literal:?} exist: in x-amz-rename-source, write %20 for a space and %2B for a plus"
-        )),
-    }
-}
-
 impl Call<'_> {
     /// Returns the request's client token. Each access key has its own tokens. Below cluster level 6 a token
     /// cannot be stored, and it cannot be refused either, because Amazon's SDKs add one to every rename.
@@ -160,15 +136,13 @@ impl Call<'_> {
         let is_folder = is_folder(&spaced, &target.key);
         let has_condition = of_source != Condition::Always || to.1 != Condition::Always;
         let prepared = async {
-            let from = choose(&rights, &spaced, &literal, is_folder).await?;
-            let mut prepared = prepare(&rights, (from, of_source), to).await?;
-            if from != spaced && !is_folder {
-                prepared
-                    .rename
-                    .checks
-                    .push(Operation::Check { key: spaced.clone(), condition: Condition::Absent });
+            if is_ambiguous(&rights, resource(&spaced, is_folder), resource(&literal, is_folder)).await? {
+                return Err(s3_error!(
+                    InvalidArgument,
+                    "{literal:?} exists: in x-amz-rename-source, write %20 for a space and %2B for a plus"
+                ));
             }
-            Ok::<_, s3s::S3Error>(prepared)
+            prepare(&rights, (&spaced, of_source), to).await
         };
         let changed = match prepared.await {
             Ok(Prepared { mut bucket, rename, .. }) => {

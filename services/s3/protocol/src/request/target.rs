@@ -8,7 +8,7 @@
 //! | reads and writes of objects | `s3s` would look up every S3 header, and refuse `Expires: 0`, which S3 accepts |
 //! | those with XML in their request | `s3s` would skip parts of the XML |
 //! | CreateMultipartUpload | it takes the same headers as a write, and some metadata makes `s3s` panic |
-//! | copies | a slow copy begins its answer before it has finished, and a `+` in the name of a copy's source is ambiguous |
+//! | copies | a slow copy begins its answer before it has finished, and a `+` in the name of a copy's source is a space |
 //! | the listing of versions | `s3s` would separate versions from delete markers |
 
 use http::Method;
