@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 
 use quorate_config::{Config, Url};
 
+use super::running::Node;
+
 /// Returns free ports that no other test gets.
 fn free_ports(count: usize) -> Vec<u16> {
     let first = quorate_harness::ports::free_pairs(count.div_ceil(5) as u16);
@@ -41,6 +43,15 @@ fn config(own: usize, ports: &[u16], directory: &Path) -> Config {
         initial_cluster: (0..ports.len() / 2).map(|node| (name(node), url(ports[2 * node + 1]))).collect(),
         wal_segment_bytes: 4 << 20,
         ..Config::default()
+    }
+}
+
+/// Waits until the members of a new cluster serve clients, and have reached the highest level. A member is
+/// ready before that, and meanwhile refuses what needs a higher level.
+fn await_founding<'a>(nodes: impl IntoIterator<Item = &'a Node>) {
+    for node in nodes {
+        assert!(node.wait_ready(Duration::from_secs(60)), "the member does not serve");
+        wait_until("the level rises", || node.node.level.get() == node.cluster.levels().max);
     }
 }
 

@@ -12,7 +12,7 @@ use quorate_client::Raw;
 use quorate_kv::{AuthChange, Command, KeyRange, Permission, PermissionKind, Put};
 use tonic::Status;
 
-use super::{config, free_ports, wait_until};
+use super::{await_founding, config, free_ports, wait_until};
 use crate::start::running::Node;
 use quorate_config::Config;
 use quorate_etcd_host::grpc;
@@ -31,7 +31,7 @@ impl Single {
         config.bcrypt_cost = 4;
         change(&mut config);
         let node = Node::start(config).expect("a node");
-        assert!(node.wait_ready(std::time::Duration::from_secs(30)), "it does not serve");
+        await_founding([&node]);
         Single { node, _directory: directory }
     }
 

@@ -11,7 +11,7 @@ use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
 use tokio::net::TcpStream;
 
-use super::{config, free_ports};
+use super::{await_founding, config, free_ports};
 use crate::start::running::Node;
 use quorate_config::Config;
 
@@ -23,7 +23,7 @@ fn node(directory: &std::path::Path, max_concurrent_streams: u32) -> (Node, u16)
     let ports = free_ports(2);
     let config = Config { max_concurrent_streams, ..config(0, &ports, directory) };
     let node = Node::start(config).expect("a node");
-    assert!(node.wait_ready(TIMEOUT));
+    await_founding([&node]);
     (node, ports[0])
 }
 

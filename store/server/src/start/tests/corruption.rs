@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_kv::{Alarm, AlarmKind, Command, Put, Record, Revision, Storage};
 
-use super::{config, free_ports};
+use super::{await_founding, config, free_ports};
 use crate::start::bootstrap::bootstrap;
 use crate::start::data_dir;
 use crate::start::running::Node;
@@ -27,7 +27,7 @@ fn cluster(directory: &Path, is_damaged: bool, adapt: impl Fn(Config) -> Config)
     let ports = free_ports(6);
     let config = |own| adapt(config(own, &ports, directory));
     let mut nodes: Vec<Node> = (0..3).map(|own| start(config(own))).collect();
-    assert!(nodes.iter().all(|node| node.wait_ready(TIMEOUT)));
+    await_founding(&nodes);
     for number in 0..10 {
         let put = Put { key: format!("k{number}").into(), value: "v".into(), ..Put::default() };
         let group = &nodes[DAMAGED].first();

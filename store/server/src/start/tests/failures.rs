@@ -1,12 +1,10 @@
 //! A replica whose state machine has panicked.
 
-use std::time::Duration;
-
 use quorate_api::proto::quorate as pb;
 use quorate_harness::raw;
 use quorate_node::replica::checkpoint::checkpoint;
 
-use super::{config, free_ports, wait_until};
+use super::{await_founding, config, free_ports, wait_until};
 use crate::start::running::Node;
 
 #[test]
@@ -14,8 +12,7 @@ fn the_others_serve_the_clients_of_a_failed_leader_and_the_status_names_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let ports = free_ports(6);
     let nodes = [0, 1, 2].map(|own| Node::start(config(own, &ports, directory.path())).expect("a node"));
-    assert!(nodes.iter().all(|node| node.wait_ready(Duration::from_secs(20))));
-    wait_until("the level rises", || nodes.iter().all(|node| node.node.level.get() >= 7));
+    await_founding(&nodes);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let clients =
         runtime.block_on(async { [0, 2, 4].map(|at| raw::at(&format!("http://127.0.0.1:{}", ports[at]))) });

@@ -7,14 +7,14 @@ use quorate_etcd_host::edge::port_kind::PortKind;
 use quorate_etcd_host::edge::routing::KeyspaceRouter;
 use quorate_etcd_host::edge::worker::Workers;
 
-use super::{config, free_ports};
+use super::{await_founding, config, free_ports};
 use crate::start::running::Node;
 
 #[test]
 fn an_idle_keyspace_keeps_neither_a_worker_nor_a_handler() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(config(0, &free_ports(2), directory.path())).expect("a node");
-    assert!(node.wait_ready(Duration::from_secs(60)));
+    await_founding([&node]);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let keyspace = node.first();

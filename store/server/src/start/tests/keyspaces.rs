@@ -7,7 +7,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::keyspaces_server::Keyspaces;
 use tonic::Request;
 
-use super::{config, free_ports};
+use super::{await_founding, config, free_ports};
 use crate::start::running::Node;
 use quorate_etcd_host::grpc::admission::Service;
 use quorate_node::ManagerInput;
@@ -16,7 +16,7 @@ use quorate_node::ManagerInput;
 fn a_member_without_a_route_describes_a_keyspace_and_does_not_report_it_created() {
     let (directory, ports) = (tempfile::tempdir().expect("a directory"), free_ports(6));
     let mut nodes = [0, 1, 2].map(|own| Node::start(config(own, &ports, directory.path())).expect("a node"));
-    assert!(nodes.iter().all(|node| node.wait_ready(Duration::from_secs(20))));
+    await_founding(&nodes);
     nodes[2].node.manager.send(ManagerInput::Stop);
     nodes[2].manager.take().expect("it runs").join().expect("no panic");
 

@@ -8,7 +8,7 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::Raw;
 use quorate_kv::{AuthChange, Command, Principal, Put, Storage};
 
-use super::{config, free_ports, wait_until};
+use super::{await_founding, config, free_ports, wait_until};
 use crate::start::running::Node;
 use quorate_config::Config;
 use quorate_etcd_host::grpc;
@@ -25,7 +25,7 @@ fn single(directory: &tempfile::TempDir) -> Node {
         ..config(0, &free_ports(2), directory.path())
     };
     let node = Node::start(config).expect("a node");
-    assert!(node.wait_ready(Duration::from_secs(30)), "it does not serve");
+    await_founding([&node]);
     node
 }
 
