@@ -155,6 +155,8 @@ pub struct Config {
     pub admin_token_file: Option<PathBuf>,
     /// If true, `/metrics` on the client ports needs the role `root`.
     pub protects_metrics: bool,
+    /// If true, only members reach the peer ports, so those need not ask for a certificate.
+    pub has_private_peer_network: bool,
     /// See [`Config::use_authority`].
     pub authority: Option<AuthoritySettings>,
     /// The host names that HTTP requests without TLS may use. Empty allows all.
@@ -281,6 +283,7 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     cors: Vec::new(),
     admin_token_file: None,
     protects_metrics: false,
+    has_private_peer_network: false,
     authority: None,
     host_whitelist: Vec::new(),
     listen_peer_urls: local(2380),

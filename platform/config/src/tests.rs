@@ -104,6 +104,11 @@ const REFUSALS: &[(Spoil, &[&str])] = &[
         |c| (c.peer_tls.auto, c.listen_peer_urls) = (true, urls("https://:1,http://:2")),
         &["--listen-peer-urls", "with TLS or without"],
     ),
+    (|c| c.listen_peer_urls = urls("http://0.0.0.0:1"), &["act as a member", "--private-peer-network"]),
+    (
+        |c| (c.peer_tls.auto, c.listen_peer_urls) = (true, urls("https://10.0.0.1:1")),
+        &["act as a member", "--peer-trusted-ca-file"],
+    ),
     (|c| c.listen_peer_urls = urls("unix://a"), &["--listen-peer-urls", "unix://a"]),
     (
         |c| c.initial_advertise_peer_urls = urls("unix://a"),

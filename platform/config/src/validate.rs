@@ -96,7 +96,24 @@ impl Config {
             return Err(ConfigError::Zero { flag: "self-signed-cert-validity", usual: 1 });
         }
         self.tls_policy.validate().map_err(|error| ConfigError::TlsPolicy(error.to_string()))?;
-        self.validate_protection()
+        self.validate_protection()?;
+        self.validate_peer_access()
+    }
+
+    /// Returns true if certificates or the network keep strangers from the peer port. A process that the port
+    /// admits can write into the log, past all logins.
+    pub fn has_closed_peer_port(&self) -> bool {
+        self.peer_tls.trusted_ca_file.is_some() || self.has_private_peer_network
+    }
+
+    fn validate_peer_access(&self) -> Result<(), ConfigError> {
+        let public = self.listen_peer_urls.iter().find(is_public);
+        let Some(url) = public.filter(|_| !self.has_closed_peer_port()) else { return Ok(()) };
+        let why = format!(
+            "everybody who reaches {url} could act as a member, and read and change all data. Use `quorate init`, \
+             or https with --peer-trusted-ca-file. If only members reach that port, add --private-peer-network"
+        );
+        Err(ConfigError::Tls { flag: "listen-peer-urls".into(), why })
     }
 
     /// Refuses the flags for TLS that would not protect what they promise.
@@ -136,7 +153,6 @@ impl Config {
         if secure().all(|(flag, _)| ["listen-s3-urls", "listen-metrics-urls"].contains(flag)) {
             return refuse("trusted-ca-file", ignored("--listen-client-urls"));
         }
-        let is_public = |url: &&Url| url.bind_address().is_some_and(|address| !address.ip().is_loopback());
         let urls = self.listen_client_urls.iter().chain(&self.listen_client_http_urls);
         match urls.filter(|url| !url.is_secure()).find(is_public) {
             Some(url) => refuse(
@@ -301,4 +317,9 @@ fn check_dialled(flag: &'static str, urls: &[Url], least_port: u16) -> Result<()
         Some(url) => Err(ConfigError::AdvertiseNowhere { flag, url: url.clone() }),
         None => Ok(()),
     }
+}
+
+/// Returns true if other machines can reach a listener at this URL.
+fn is_public(url: &&Url) -> bool {
+    url.bind_address().is_some_and(|address| !address.ip().is_loopback())
 }

@@ -1,4 +1,4 @@
-//! Client ports for any protocol: binding, sockets, TLS handshakes and draining.
+//! Ports for any protocol: binding, sockets, TLS handshakes and draining.
 //!
 //! This crate knows nothing of the member that listens. `quorate_node::ports` accepts the connections of a
 //! [`Port`], admits them, and passes them to a [`Frontend`].
@@ -8,6 +8,8 @@ mod bind;
 mod connection;
 pub mod drain;
 mod frontend;
+mod owner;
+pub mod peer_stream;
 mod port;
 pub mod secured;
 pub mod socket;

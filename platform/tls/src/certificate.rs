@@ -155,7 +155,7 @@ fn seconds(time: BERReader<'_, '_>) -> ASN1Result<i64> {
 }
 
 /// Returns true if the certificate is valid for this host name or address.
-pub(crate) fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+pub fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
     let Ok(name) = ServerName::try_from(host) else { return false };
     EndEntityCert::try_from(certificate)
         .is_ok_and(|certificate| certificate.verify_is_valid_for_subject_name(&name).is_ok())

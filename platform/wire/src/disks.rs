@@ -6,8 +6,8 @@
 //! disk exchange nothing else. That includes the disk of a third member: one of the two has then counted
 //! votes that contradict those of the lost disk, so their logs may differ in committed entries.
 //!
-//! A member that has never heard of a peer cannot tell its first disk from a later one. So a majority of
-//! founders with empty disks is a new cluster, until it meets a member of the former one.
+//! A member that has never heard of a peer cannot tell its first disk from a later one. So a founder with
+//! an empty disk votes only once it has met every other founder.
 
 use quorate_protocol::{NodeId, layout};
 

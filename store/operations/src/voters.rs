@@ -86,8 +86,7 @@ pub fn warnings(cluster: &Cluster) -> Vec<String> {
     let mut warnings = Vec::from_iter(advice.filter(|_| cluster.node.level.get() >= levels::OBSERVERS));
     for member in members.iter().filter(|member| !member.is_learner && !member.is_started()) {
         warnings.push(format!(
-            "The member at {} has never started. Start or remove it: if it is a founder, it could begin a second \
-             cluster with a member that loses its disk.",
+            "The member at {} has never started, and counts as a voter that is down. Start or remove it.",
             member.peer_urls.join(",")
         ));
     }

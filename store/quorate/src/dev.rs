@@ -216,6 +216,8 @@ impl Dev {
             },
             listen_peer_urls: vec![peer(at)],
             initial_advertise_peer_urls: vec![peer(at)],
+            // Its key for S3 is public anyway, and a sandbox's kernel may not name the owners of sockets.
+            has_private_peer_network: true,
             initial_cluster: cluster.clone(),
             initial_cluster_token: "quorate-dev".into(),
             protocol: self.protocol,

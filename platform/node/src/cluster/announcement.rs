@@ -78,9 +78,9 @@ async fn persist<T, F: Future<Output = Result<T, String>>>(
             _ if reported.elapsed() >= REPORT_INTERVAL => {
                 reported = Instant::now();
                 let last = cluster.first.view.last_index().0;
-                tracing::warn!(
-                    "waiting for a majority of the members before clients are served; its log ends at {last}"
-                );
+                let is_founding = cluster.node.peers.local.disks.awaits_founders();
+                let whom = if is_founding { "all founding members" } else { "a majority of the members" };
+                tracing::warn!("waiting for {whom} before clients are served; its log ends at {last}");
             }
             _ => {}
         }

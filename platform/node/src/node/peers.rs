@@ -34,6 +34,7 @@ pub mod receiver;
 pub mod registry;
 pub mod sender;
 pub mod socket;
-pub mod stream;
 pub mod traffic;
 pub mod tunnel;
+
+pub use quorate_ports::peer_stream as stream;

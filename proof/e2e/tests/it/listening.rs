@@ -29,6 +29,7 @@ fn all_addresses_are_those_of_ipv6_too() {
         &[
             format!("--listen-client-urls=http://0.0.0.0:{port}"),
             format!("--listen-peer-urls=http://0.0.0.0:{}", port + 1),
+            "--private-peer-network".into(),
             format!("--listen-metrics-urls=http://0.0.0.0:{}", port + 2),
         ],
     );

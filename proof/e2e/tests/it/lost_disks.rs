@@ -33,19 +33,20 @@ fn a_founder_that_starts_empty_before_the_others_elects_nobody() {
     assert_kept(&cluster, 1);
 }
 
-/// No member can tell two empty founders from a new cluster, until one returns that knows better.
+/// Only member 0 can tell the two empty founders from a new cluster.
 #[test]
-fn a_second_history_stops_when_it_meets_the_first_and_does_not_overwrite_it() {
-    let mut cluster = Cluster::prepare(Setup::new(program(), 3));
-    [0, 1].into_iter().for_each(|at| cluster.launch(at));
+fn two_empty_founders_wait_for_the_third_and_begin_no_second_history() {
+    let mut cluster = Cluster::start(Setup::new(program(), 3));
+    cluster.kill(2);
+    std::fs::remove_dir_all(cluster.data_dir(2)).expect("as if it had never started");
     lose_disk(&mut cluster);
     cluster.launch(2);
-    (0..5).for_each(|_| cluster.await_write(&[2]));
+    let write = cluster.run(&[1, 2], &["put", "k", "second", "--command-timeout=5s", "--dial-timeout=5s"]);
+    assert!(!write.status.success(), "{write:?}");
 
     cluster.launch(0);
-    cluster.member_mut(1).ends_with(1, &["with another disk"]);
-    wait_until!(cluster.log(0).contains("different histories"), TIMEOUT, "{}", cluster.log(0));
-    [0, 2].into_iter().for_each(|at| cluster.kill(at));
+    [1, 2].into_iter().for_each(|at| cluster.member_mut(at).ends_with(1, &["with another disk"]));
+    cluster.kill(0);
     cluster.launch_with(0, &["--force-new-cluster"]);
     assert_kept(&cluster, 0);
 }
@@ -89,9 +90,7 @@ fn a_directory_from_before_a_restore_does_not_stop_the_restored_cluster() {
 
 #[test]
 fn the_status_warns_until_every_founder_has_started() {
-    let mut cluster = Cluster::prepare(Setup::new(program(), 3));
-    [0, 1].into_iter().for_each(|at| cluster.launch(at));
-    cluster.await_write(&[0]);
+    let mut cluster = Cluster::found_without_last(Setup::new(program(), 3));
     let warning = format!("{} has never started", cluster.peer_url(2));
     let warns = |cluster: &Cluster| {
         String::from_utf8_lossy(&cluster.run(&[0], &["status"]).stderr).contains(&warning)

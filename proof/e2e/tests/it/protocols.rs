@@ -120,7 +120,7 @@ fn founders_with_other_quorums_do_not_found_together() {
     let mut cluster = Cluster::prepare(setup(3).flag("--protocol=paxos"));
 
     [0, 1].iter().for_each(|&at| cluster.launch_with(at, &["--write-quorum=2"]));
-    [0, 1].iter().for_each(|&at| cluster.await_ready(at));
+    [0, 1].iter().for_each(|&at| cluster.member_mut(at).says("have not answered yet: 1"));
     cluster.launch_with(2, &["--write-quorum=3"]);
     cluster.member_mut(2).ends_with(1, &["was not founded with these flags"]);
     cluster.launch_with(2, &["--write-quorum=2"]);

@@ -35,7 +35,8 @@ impl Cluster {
             return bare(&self.binaries[at]);
         };
         let mut command = bare(launcher.as_ref());
-        command.args(words).arg(&self.binaries[at]);
+        // A variable, since earlier releases refuse the flag.
+        command.args(words).arg(&self.binaries[at]).env("ETCD_PRIVATE_PEER_NETWORK", "true");
         command
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
-use super::{Cluster, bare};
+use super::{Cluster, Setup, bare};
 use crate::{TIMEOUT, process};
 
 impl Cluster {
@@ -68,6 +68,21 @@ impl Cluster {
     /// clients.
     pub fn launch_monitored(&mut self, at: usize) {
         self.launch_with(at, &[&format!("--listen-metrics-urls={}", self.spare_url(at))]);
+    }
+
+    /// Founds a cluster of three whose last member has met the others, but has never taken part.
+    pub fn found_without_last(setup: Setup) -> Cluster {
+        let mut cluster = Cluster::prepare(setup);
+        cluster.launch(2);
+        for at in 0..2 {
+            cluster.launch(at);
+            cluster.member_mut(at).says("founding members that have not answered yet: 1");
+            cluster.stop(at);
+        }
+        cluster.kill(2);
+        (0..2).for_each(|at| cluster.launch(at));
+        (0..2).for_each(|at| cluster.await_ready(at));
+        cluster
     }
 
     /// Waits until a removed member exits. The member must report its removal with the same message as etcd.

@@ -138,6 +138,7 @@ const SECTIONS: [(&str, &[&str]); 14] = [
             "peer-cert-allowed-hostname",
             "peer-skip-client-san-verification",
             "peer-auto-tls",
+            "private-peer-network",
         ],
     ),
     (

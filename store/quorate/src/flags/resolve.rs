@@ -184,6 +184,7 @@ impl Values {
             cors: self.origins()?,
             admin_token_file: self.path("admin-token-file").or_else(super::admin_token_file),
             protects_metrics: self.truth("protect-metrics"),
+            has_private_peer_network: self.truth("private-peer-network"),
             enable_grpc_gateway: self.truth("enable-grpc-gateway"),
             enable_console: self.truth("enable-console"),
             host_whitelist: self.whitelist("host-whitelist"),

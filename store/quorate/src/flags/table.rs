@@ -306,6 +306,12 @@ const TABLE: &[Flag] = &[
     honoured("peer-crl-file", Text, "", "revocation list: peers whose certificates are refused"),
     honoured("peer-cert-allowed-cn", Text, "", "common names one of which a peer's certificate must have"),
     honoured("peer-cert-allowed-hostname", Text, "", "names one of which a peer's certificate must have"),
+    honoured(
+        "private-peer-network",
+        Bool,
+        "false",
+        "only members reach the peer ports: ask for no certificate",
+    ),
     honoured("peer-auto-tls", Bool, "false", "make a certificate for peers, which they cannot verify"),
     honoured(
         "peer-skip-client-san-verification",

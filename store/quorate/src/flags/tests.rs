@@ -128,7 +128,7 @@ fn values_are_written_as_for_etcd() {
 #[test]
 fn a_member_that_listens_everywhere_advertises_the_machine() {
     let peers = |line: &str| serve(line, &[]).expect(line).config.initial_advertise_peer_urls[0].to_string();
-    let open = "--name a --listen-peer-urls http://0.0.0.0:1234";
+    let open = "--name a --listen-peer-urls http://0.0.0.0:1234 --private-peer-network";
     match host::default_address() {
         Some(address) => {
             assert!(!address.is_loopback() && !address.is_unspecified(), "{address}");

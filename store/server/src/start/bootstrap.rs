@@ -15,7 +15,8 @@
 //! Every request to another member has a timeout. If a request fails, nothing has changed on disk.
 //!
 //! An initial member that has lost its data directory and reaches no other member does start afresh, but with
-//! a new [disk](quorate_wire::disks). The first peer that knows the former one refuses it, and it stops.
+//! a new [disk](quorate_wire::disks). It votes only once it has met all other founders. The first that knows
+//! the former disk refuses it, and it stops.
 //!
 //! Source: etcd 3.5, `server/etcdserver/bootstrap.go` and `ValidateClusterAndAssignIDs` in
 //! `membership/cluster.go`.

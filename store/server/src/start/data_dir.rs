@@ -256,7 +256,10 @@ impl DataDir<'_> {
         });
         store.checkpoint(true)?;
         let state = State::restore(store);
-        self.open_new(initial.identity, state, PeerAddresses::new())
+        // A restore must not depend on every machine, and the operator has said which data count.
+        let others = initial.members.iter().filter(|member| member.id != initial.identity.member);
+        let awaited = others.filter(|_| snapshot.is_none()).map(|member| NodeId(member.id)).collect();
+        self.open_new(initial.identity, state, PeerAddresses::new(), awaited)
     }
 
     /// Creates the data directory of a joining member. Its state is empty until a leader sends a snapshot.
@@ -264,7 +267,7 @@ impl DataDir<'_> {
         leftovers::clear(self.config)?;
         self.set_founder(false)?;
         let state = self.load(FIRST_GROUP)?;
-        let opened = self.open_new(identity, state, roster_addresses(roster))?;
+        let opened = self.open_new(identity, state, roster_addresses(roster), Vec::new())?;
         Ok(Opened { roster: Some(roster.clone()), ..opened })
     }
 
@@ -280,8 +283,9 @@ impl DataDir<'_> {
         identity: Identity,
         state: State<Store>,
         peers: PeerAddresses,
+        awaited: Vec<NodeId>,
     ) -> Result<Opened, StartError> {
-        KnownDisks::create(&self.config.data_dir, identity)
+        KnownDisks::create(&self.config.data_dir, identity, awaited)
             .map_err(io("cannot record the disk's identity"))?;
         let (wal, mut recovered) = self.log(identity, &BTreeMap::new(), false)?;
         let recovered = recovered.remove(&FIRST_GROUP).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Builds the TLS settings of the member's ports from the configuration.
 
 use quorate_node::ports::Listener;
-use quorate_tls::{Client, KeyPair, Server, ServerSettings, issue};
+use quorate_tls::{Allowed, Client, KeyPair, Server, ServerSettings, issue};
 
 use super::error::StartError;
 use quorate_config::{Config, Tls, Url};
@@ -55,9 +55,10 @@ pub fn for_clients(config: &Config, listeners: &[Listener]) -> Result<ClientTls,
 pub fn for_peers(config: &Config) -> Result<PeerTls, StartError> {
     let (tls, policy) = (&config.peer_tls, &config.tls_policy);
     let is_listening = config.listen_peer_urls.iter().any(Url::is_secure);
+    let checks_owner = !config.has_closed_peer_port();
     let mut dialled = config.initial_cluster.iter().flat_map(|(_, urls)| urls);
     if !is_listening && !tls.is_set() && !dialled.any(Url::is_secure) {
-        return Ok(PeerTls::default());
+        return Ok(PeerTls { checks_owner, ..PeerTls::default() });
     }
     let made = certificate(config, tls, "peer", &config.listen_peer_urls)?;
     let refuse = |error| StartError::Tls { who: "peers", error };
@@ -65,7 +66,9 @@ pub fn for_peers(config: &Config) -> Result<PeerTls, StartError> {
     Ok(PeerTls {
         server: server.transpose().map_err(refuse)?,
         client: Some(Client::new(tls.client(made, policy)).map_err(refuse)?),
+        checks_owner,
         checks_address: !tls.skips_address_check,
+        needs_member_host: is_listening && tls.trusted_ca_file.is_some() && tls.allowed == Allowed::Anyone,
     })
 }
 

@@ -19,10 +19,10 @@ use quorate_storage::{Image, ImageWriter};
 use quorate_wire::{FrameDecoder, Hello, HelloError, Packet, PeerRequest, PeerResponse, SnapshotChunk};
 
 use super::link::{Link, cork};
-use super::registry::{Peers, UNREQUESTED};
+use super::registry::{Peers, UNREQUESTED, member_addresses};
 use super::socket::{TIMEOUT, read_hello, read_some, write_all};
-use super::stream::Stream;
-use super::tunnel::Purpose;
+use super::stream::{Stream, split};
+use super::tunnel::{Purpose, into_tunnel};
 use crate::node::groups::{FIRST_GROUP, GroupHandle, GroupId};
 use crate::node::threads;
 
@@ -123,7 +123,7 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
         packet => connection.take(packet, socket).map(ControlFlow::Continue),
     })?;
     match end {
-        ControlFlow::Break(Some(purpose)) => peers.take_tunnel(purpose, socket.into_tunnel()?),
+        ControlFlow::Break(Some(purpose)) => peers.take_tunnel(purpose, into_tunnel(socket)?),
         ControlFlow::Break(None) | ControlFlow::Continue(()) => Ok(()),
     }
 }
@@ -191,6 +191,9 @@ fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>>
     let local = &peers.local;
     let theirs = read_hello(socket)?;
     let accepted = theirs.is_stranger() || theirs.cluster != local.cluster || peers.accepts(theirs.from);
+    if accepted && peers.tls.needs_member_host {
+        check_member_host(peers, socket)?;
+    }
     let hello = Hello { removed: !accepted, ..local.hello(theirs.from, theirs.levels.is_some()) };
     // Send this member's `Hello` even if the peer will be refused, so that the peer can report the reason
     // too.
@@ -207,6 +210,18 @@ fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>>
         Err(HelloError::Stranger) => Ok(None),
         Err(error) => Err(io::Error::other(error)),
     }
+}
+
+/// Fails unless the peer's certificate is valid for the host of some member. Its authority may also have
+/// signed those of clients.
+fn check_member_host(peers: &Peers, socket: &Stream) -> io::Result<()> {
+    let members = peers.groups.first().map(|first| first.roster().members).unwrap_or_default();
+    let mut addresses =
+        members.iter().flat_map(member_addresses).chain(peers.linked().into_values().flatten());
+    let is_member =
+        addresses.any(|address| split(&address).1.is_some_and(|host| socket.is_certified_for(host)));
+    let why = "its certificate names no member's host: if it is a member's, set --peer-cert-allowed-cn";
+    is_member.then_some(()).ok_or_else(|| io::Error::other(why))
 }
 
 fn removed(peers: &Peers, member: NodeId) -> io::Error {
@@ -266,7 +281,10 @@ impl InboundConnection<'_> {
 
     fn take(&mut self, packet: Packet, socket: &mut Stream) -> io::Result<()> {
         match packet {
-            Packet::Message { group, .. } if self.peers.barred.is_barred_from(self.from, group) => {
+            Packet::Message { group, .. }
+                if self.peers.barred.is_barred_from(self.from, group)
+                    || self.peers.local.disks.awaits_founders() =>
+            {
                 self.discard_staged();
                 Ok(())
             }

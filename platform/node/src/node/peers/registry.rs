@@ -223,7 +223,10 @@ impl Peers {
 
     /// Refuses connections from these members from now on.
     pub fn ban(&self, removed: impl IntoIterator<Item = NodeId>) {
-        self.removed.lock().extend(removed);
+        for member in removed {
+            self.removed.lock().insert(member);
+            self.local.disks.on_removal(member);
+        }
     }
 
     /// Returns the peers to which this member has links, with their addresses.

@@ -88,44 +88,42 @@ impl Peers {
         write_all(&mut stream, &packet.encode().map_err(io::Error::other)?)?;
         match read_some(&mut stream, &mut [0])? {
             0 => Err(io::Error::other("the peer takes no calls")),
-            _ => stream.into_tunnel(),
+            _ => into_tunnel(stream),
         }
     }
 }
 
-impl Stream {
-    /// Turns an established peer connection into a tunnel. With TLS, starts the threads that encrypt and
-    /// decrypt.
-    ///
-    /// # Errors
-    /// Fails if, for example, no file descriptors are left.
-    pub fn into_tunnel(mut self) -> io::Result<Tunnel> {
-        self.set_read_timeout(None)?;
-        self.socket().set_write_timeout(None)?;
-        let (socket, tls) = self.into_tls();
-        let probes = TcpKeepalive::new().with_time(KEEP_ALIVE_INTERVAL).with_interval(KEEP_ALIVE_INTERVAL);
-        SockRef::from(&socket).set_tcp_keepalive(&probes)?;
-        let Some(tls) = tls else {
-            socket.set_nonblocking(true)?;
-            return Ok(Tunnel::Tcp(Arc::try_unwrap(socket).or_else(|shared| shared.try_clone())?));
-        };
-        let (inner, outer) = UnixStream::pair()?;
-        outer.set_nonblocking(true)?;
-        let tls = Arc::new(Mutex::new(*tls));
-        let sealing = (Arc::clone(&tls), inner.try_clone()?, Arc::clone(&socket));
-        threads::spawn(move || {
-            let (tls, mut inner, socket) = sealing;
-            let _ = seal(&tls, &mut inner, &mut &*socket);
-            let _ = socket.shutdown(Shutdown::Write);
-        })?;
-        threads::spawn(move || {
-            let mut inner = inner;
-            let _ = open(&tls, &mut &*socket, &mut inner);
-            let _ = inner.shutdown(Shutdown::Both);
-            let _ = socket.shutdown(Shutdown::Both);
-        })?;
-        Ok(Tunnel::Unix(outer))
-    }
+/// Turns an established peer connection into a tunnel. With TLS, starts the threads that encrypt and
+/// decrypt.
+///
+/// # Errors
+/// Fails if, for example, no file descriptors are left.
+pub(super) fn into_tunnel(mut stream: Stream) -> io::Result<Tunnel> {
+    stream.set_read_timeout(None)?;
+    stream.socket().set_write_timeout(None)?;
+    let (socket, tls) = stream.into_tls();
+    let probes = TcpKeepalive::new().with_time(KEEP_ALIVE_INTERVAL).with_interval(KEEP_ALIVE_INTERVAL);
+    SockRef::from(&socket).set_tcp_keepalive(&probes)?;
+    let Some(tls) = tls else {
+        socket.set_nonblocking(true)?;
+        return Ok(Tunnel::Tcp(Arc::try_unwrap(socket).or_else(|shared| shared.try_clone())?));
+    };
+    let (inner, outer) = UnixStream::pair()?;
+    outer.set_nonblocking(true)?;
+    let tls = Arc::new(Mutex::new(*tls));
+    let sealing = (Arc::clone(&tls), inner.try_clone()?, Arc::clone(&socket));
+    threads::spawn(move || {
+        let (tls, mut inner, socket) = sealing;
+        let _ = seal(&tls, &mut inner, &mut &*socket);
+        let _ = socket.shutdown(Shutdown::Write);
+    })?;
+    threads::spawn(move || {
+        let mut inner = inner;
+        let _ = open(&tls, &mut &*socket, &mut inner);
+        let _ = inner.shutdown(Shutdown::Both);
+        let _ = socket.shutdown(Shutdown::Both);
+    })?;
+    Ok(Tunnel::Unix(outer))
 }
 
 /// Encrypts the bytes from `inner` and writes them to `socket`. No other thread writes to the socket, so

@@ -50,13 +50,11 @@ fn objects_travel_over_tls_into_folders_of_their_own() {
     store.cluster.s3(0).list(BUCKET, List::default()).expect_err("nothing is served in the clear");
 }
 
-/// The third member is not started at first. Its release is unknown until it has run, so the cluster's level
+/// The third member is down at first, and could return with any release, so the cluster's level
 /// cannot rise to the one that buckets need.
 #[test]
 fn buckets_are_refused_until_the_level_has_risen() {
-    let mut store = Store { cluster: Cluster::prepare(Store::setup(3, "raft")) };
-    (0..2).for_each(|at| store.cluster.launch(at));
-    (0..2).for_each(|at| store.cluster.await_ready(at));
+    let mut store = Store { cluster: Cluster::found_without_last(Store::setup(3, "raft")) };
     store.cluster.await_write(&[0]);
     let refused = store.cluster.run(&[0], &["files", "key", "create", "early", "--admin", "*"]);
     let said = String::from_utf8_lossy(&refused.stderr);

@@ -2,6 +2,8 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use quorate_harness::{Cluster, Setup, TIMEOUT, raw, run_async};
@@ -44,9 +46,15 @@ fn members_with_certificates_form_a_cluster_and_others_stay_out() {
     let port = cluster.peer_port(0);
     let stranger = elsewhere.client("member");
     let far = office.issue("far", &Subject::new("member", &["10.255.255.1"]));
-    for (who, certificate) in
-        [("nobody", None), ("a stranger", Some(&stranger)), ("another host", Some(&far))]
-    {
+    let client = office.issue("nameless", &Subject::new("alice", &[]));
+    let neighbour = office.issue("neighbour", &Subject::new("bob", &["localhost"]));
+    for (who, certificate) in [
+        ("nobody", None),
+        ("a stranger", Some(&stranger)),
+        ("another host", Some(&far)),
+        ("a client", Some(&client)),
+        ("a client with the name of its host", Some(&neighbour)),
+    ] {
         assert_eq!(greet(port, office.trusting(certificate)), 0, "{who} is answered");
     }
     assert!(greet(port, office.trusting(Some(&office.server()))) > 0, "a member is not answered");
@@ -130,6 +138,25 @@ fn a_member_with_tls_sends_nothing_to_a_peer_url_with_http() {
     cluster.ok(0, &["member", "add", "plain", "--learner", &url]);
     let (mut socket, _) = listener.accept().expect("a connection");
     assert_eq!(socket.read(&mut [0; 64]).expect("its end"), 0);
+}
+
+#[test]
+fn a_peer_port_without_certificates_answers_no_other_user_of_the_machine() {
+    const NOBODY: u32 = 65_534;
+    let cluster = Cluster::start(setup(1));
+    let script = format!("exec 3<>/dev/tcp/127.0.0.1/{}; cat >&3; head -c 1 <&3", cluster.peer_port(0));
+    let is_answered = |user: u32| {
+        let mut command = Command::new("bash");
+        command.args(["-c", &script]).current_dir("/").uid(user).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().ok()?;
+        child.stdin.take().expect("a pipe").write_all(&hello()).expect("sent");
+        Some(!child.wait_with_output().expect("its end").stdout.is_empty())
+    };
+    let Some(is_root_answered) = is_answered(0) else {
+        return quorate_harness::skip("only root can act as another user");
+    };
+    assert!(is_root_answered);
+    assert_eq!(is_answered(NOBODY), Some(false));
 }
 
 fn hello() -> Vec<u8> {

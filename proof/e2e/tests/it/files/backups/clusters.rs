@@ -102,9 +102,7 @@ fn a_cluster_that_is_founded_with_flags_has_a_trash_until_it_is_turned_off() {
 
 #[test]
 fn no_deletion_is_final_while_a_cluster_is_being_founded() {
-    let mut cluster = Cluster::prepare(setup(3));
-    (0..2).for_each(|at| cluster.launch(at));
-    (0..2).for_each(|at| cluster.await_ready(at));
+    let cluster = Cluster::found_without_last(setup(3));
     shown(&cluster, "keyspace create k");
     fails(&cluster, &["keyspace", "delete", "k"], &["would be final", "--force"]);
 

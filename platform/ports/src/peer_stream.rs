@@ -1,7 +1,7 @@
 //! A peer's connection, in the clear or over TLS, on a blocking socket.
 //!
 //! Incoming bytes are read through a [`Stream`]. Outgoing messages bypass the `Stream`: a [`Seal`] (the
-//! sending half of a TLS session) encrypts them, and the [link](super::link) writes them to the socket
+//! sending half of a TLS session) encrypts them, and the link writes them to the socket
 //! without blocking. After the handshake, a connection needs either a `Stream` or a `Seal`, never both. A
 //! link that this member has dialled needs only the `Seal`, since nothing is read on it. An accepted
 //! connection needs only the `Stream`. The few answers that this member sends on such a connection are also
@@ -14,11 +14,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_tls::certificate::check_address;
+use quorate_tls::certificate::{check_address, is_valid_for};
 use quorate_tls::rustls::pki_types::{CertificateDer, ServerName};
 use quorate_tls::rustls::{ClientConnection, Connection};
 use quorate_tls::watchlist::{Presented, Role, Watchlist};
 use quorate_tls::{Client, Deadline, Server};
+
+use crate::owner::{self, Direction};
 
 /// The maximum number of buffers that are encrypted in one call.
 const SEALED_AT_ONCE: usize = 64;
@@ -43,6 +45,10 @@ pub struct PeerTls {
     pub client: Option<Client>,
     /// Whether a peer's certificate must be valid for the address that the peer connects from.
     pub checks_address: bool,
+    /// Whether it must also be valid for the host of a member, because no flag names the allowed ones.
+    pub needs_member_host: bool,
+    /// Whether a peer on loopback must run as the same user or as root, because it shows no certificate.
+    pub checks_owner: bool,
 }
 
 impl PeerTls {
@@ -51,6 +57,9 @@ impl PeerTls {
     /// # Errors
     /// Fails if the peer does not speak TLS, or if its certificate is refused.
     pub fn accept(&self, socket: TcpStream, timeout: Duration) -> io::Result<Stream> {
+        if self.checks_owner {
+            owner::check(&socket, Direction::Accepted)?;
+        }
         let Some(server) = &self.server else { return Ok(Stream::plain(socket)) };
         let at = Instant::now() + timeout;
         let connection = server.accept(&mut Deadline { socket: &socket, at })?;
@@ -72,6 +81,9 @@ impl PeerTls {
     /// Fails if the peer does not speak TLS, or if one side refuses the other's certificate. A member that
     /// serves TLS sends nothing in the clear.
     pub fn connect(&self, socket: TcpStream, host: Option<&str>, timeout: Duration) -> io::Result<Stream> {
+        if self.checks_owner {
+            owner::check(&socket, Direction::Dialled)?;
+        }
         let Some(host) = host else {
             let why =
                 "its URL has http, and this member talks to peers only with TLS: see `quorate member update`";
@@ -107,6 +119,11 @@ impl Stream {
     /// Returns the member that has issued the other side's certificate, if a member has.
     pub fn issuing_member(&self) -> Option<u64> {
         quorate_tls::authority::issuing_member(self.certificates()?.first()?)
+    }
+
+    /// Returns true if the other side has shown a certificate that is valid for this host name or address.
+    pub fn is_certified_for(&self, host: &str) -> bool {
+        self.certificates().and_then(<[_]>::first).is_some_and(|it| is_valid_for(it, host))
     }
 
     fn certificates(&self) -> Option<&[CertificateDer<'static>]> {
