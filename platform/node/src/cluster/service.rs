@@ -132,6 +132,10 @@ pub trait Service: Any + Send + Sync {
         false
     }
 
+    /// Called when the member stops gracefully, once its clients have had their time to leave. Proposals
+    /// still work, and the service may block to make those that the end of a connection needs.
+    fn end_sessions(&self) {}
+
     /// Called when the member stops gracefully, once it has transferred its leaderships and closed its ports.
     /// The service may block briefly, to finish what it has begun as a leader.
     fn hand_over(&self) {}

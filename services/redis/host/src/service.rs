@@ -136,16 +136,6 @@ impl RedisService {
         self.shared.routes.read().get(&group)?.runner()
     }
 
-    /// Waits until this member's replicas have finished their writes, and its links have sent everything.
-    fn await_settled(&self) {
-        let mut runners: Vec<_> =
-            self.shared.all_routes().iter().filter_map(|route| route.runner()).collect();
-        await_handover(HANDOVER_TIMEOUT, &mut || {
-            runners.retain(|runner| !runner.is_settled());
-            runners.is_empty() && self.shared.links.read().values().all(|link| link.is_idle())
-        });
-    }
-
     fn frontend(&self, route: &Arc<Route>) -> Arc<dyn Frontend> {
         let connections =
             self.shared.connections.get_or_init(|| frontend::connections(&self.shared.cluster.node));
@@ -353,10 +343,7 @@ impl Service for RedisService {
         self.runner(group).inspect(|runner| runner.resign(to)).is_some()
     }
 
-    fn hand_over(&self) {
-        self.shared.links.read().values().for_each(|link| link.disable_flow_control());
-        self.shared.report(|health| health.tables.clear());
-        self.await_settled();
+    fn end_sessions(&self) {
         let Shared { serving, returning, .. } = &*self.shared;
         if Arc::strong_count(serving) == 1 && Arc::strong_count(returning) == 1 {
             return;
@@ -368,7 +355,17 @@ impl Service for RedisService {
         if Arc::strong_count(returning) > 1 {
             tracing::warn!("what closed clients have popped may be lost: their cache takes no writes");
         }
-        self.await_settled();
+    }
+
+    fn hand_over(&self) {
+        self.shared.links.read().values().for_each(|link| link.disable_flow_control());
+        self.shared.report(|health| health.tables.clear());
+        let mut runners: Vec<_> =
+            self.shared.all_routes().iter().filter_map(|route| route.runner()).collect();
+        await_handover(HANDOVER_TIMEOUT, &mut || {
+            runners.retain(|runner| !runner.is_settled());
+            runners.is_empty() && self.shared.links.read().values().all(|link| link.is_idle())
+        });
     }
 
     fn stop(&self) {

@@ -210,9 +210,10 @@ impl Node {
     fn drain_clients(&mut self) {
         self.all_groups().iter().for_each(|group| group.shutdown.drain());
         let Some(runtime) = self.runtime.take() else { return };
-        if let Some(mut clients) = self.clients.take()
-            && !runtime.block_on(clients.close(DRAIN_TIMEOUT))
-        {
+        let mut unfinished = self.clients.take();
+        unfinished.take_if(|clients| runtime.block_on(clients.close(DRAIN_TIMEOUT)));
+        self.cluster.services().iter().for_each(|service| service.end_sessions());
+        if let Some(mut clients) = unfinished {
             // Without a majority, for example, requests remain unfinished. Fail them, so that their
             // clients get an error before the connection closes.
             tracing::warn!("requests have not finished within {DRAIN_TIMEOUT:?}, and fail");

@@ -33,6 +33,20 @@ fn a_half_closed_worker_that_goes_away_leaves_its_job() {
 }
 
 #[test]
+fn a_member_that_stops_puts_back_the_job_of_a_hung_worker() {
+    for members in [1, 3] {
+        let mut cluster = start(setup(members).at_highest_level(), "");
+        retry(&cluster, 0, &format!("RPUSH jobs {} next", "j".repeat(LARGE_BYTES)));
+        let mut worker = Redis::at(&cluster, 0);
+        worker.send("LPOP jobs").expect("sent");
+        worker.socket.peek(&mut [0]).expect("the start of the reply");
+        cluster.stop(0);
+        cluster.restart(0);
+        assert_eq!(retry(&cluster, 0, "LLEN jobs"), "2", "of {members} members");
+    }
+}
+
+#[test]
 fn a_worker_that_is_closed_for_its_buffers_leaves_its_job() {
     for flags in MODES {
         let cluster = start(setup(1).at_highest_level(), flags);
