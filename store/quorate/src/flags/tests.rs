@@ -61,7 +61,7 @@ fn booleans_are_gos() {
 #[test]
 fn a_whole_cluster() {
     let line = "--name n2 --data-dir /d --listen-client-urls http://127.0.0.1:1,http://10.0.0.2:1 \
-                --advertise-client-urls http://n2:1 --listen-peer-urls http://10.0.0.2:2 \
+                --advertise-client-urls http://n2:1 --listen-peer-urls http://10.0.0.2:2 --private-peer-network \
                 --initial-advertise-peer-urls http://n2:2 --initial-cluster n1=http://n1:2,n2=http://n2:2 \
                 --initial-cluster-state existing --snapshot-count 7 --auto-compaction-mode revision \
                 --auto-compaction-retention 1000 --max-txn-ops 9 --max-request-bytes 1000 \
@@ -389,7 +389,7 @@ fn kubeadms_flags_without_tls() {
                 --experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval=5s \
                 --feature-gates=InitialCorruptCheck=true --initial-advertise-peer-urls=http://10.0.0.2:2380 \
                 --initial-cluster=cp=http://10.0.0.2:2380 --listen-client-urls=http://127.0.0.1:2379,http://10.0.0.2:2379 \
-                --listen-peer-urls=http://10.0.0.2:2380 --name=cp --snapshot-count=10000";
+                --listen-peer-urls=http://10.0.0.2:2380 --name=cp --snapshot-count=10000 --private-peer-network";
     serve(line, &[]).expect(line);
 }
 
