@@ -25,21 +25,23 @@ pub struct SpillFiles(pub Arc<TemporaryFolder>);
 
 impl TempFileFactory for SpillFiles {
     fn create_temp_file(&self, _: &str) -> Result<Arc<dyn SpillFile>> {
-        Ok(Arc::new(self.0.create(|folder| Ok(NamedTempFile::new_in(folder)?.into_temp_path()))?))
+        Ok(Arc::new(Spilled(self.0.create(|folder| Ok(NamedTempFile::new_in(folder)?.into_temp_path()))?)))
     }
 }
 
-impl SpillFile for Temporary<TempPath> {
+struct Spilled(Temporary<TempPath>);
+
+impl SpillFile for Spilled {
     fn path(&self) -> Option<&Path> {
-        Some(self.as_ref())
+        Some(self.0.as_ref())
     }
 
     fn size(&self) -> Option<u64> {
-        metadata(self).ok().map(|file| file.len())
+        metadata(&self.0).ok().map(|file| file.len())
     }
 
     fn read_stream(&self) -> Result<Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>> {
-        let opened = tokio::fs::File::open(self.as_ref().to_owned());
+        let opened = tokio::fs::File::open(self.0.as_ref().to_owned());
         let chunks = futures::stream::once(opened)
             .map_ok(|file| ReaderStream::with_capacity(file, READ_BYTES))
             .try_flatten();
@@ -47,7 +49,7 @@ impl SpillFile for Temporary<TempPath> {
     }
 
     fn open_writer(&self) -> Result<Box<dyn SpillWriter>> {
-        Ok(Box::new(Writer(OpenOptions::new().append(true).open(self)?)))
+        Ok(Box::new(Writer(OpenOptions::new().append(true).open(&self.0)?)))
     }
 }
 

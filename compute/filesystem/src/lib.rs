@@ -11,7 +11,7 @@
 //! | `blocking` | blocking calls, on one file or on many concurrently |
 //! | `disk` | matching patterns and publishing finished outputs, on a disk |
 //! | `s3` | the same in a bucket, and the S3 requests for it |
-//! | `scratch`, `temporary` | temporary folders on a disk, and the removal of those that killed processes have left |
+//! | `scratch`, `temporary` | temporary folders on a disk, and the removal of abandoned ones |
 //! | `staged` | outputs that a library writes, and that may replace a file or add to a folder |
 
 mod blocking;
