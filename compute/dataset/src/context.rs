@@ -261,8 +261,8 @@ impl Context {
         let session = self.0.session.clone();
         let query = query.to_owned();
         self.wait(async move {
-            let answer = query::plan(&session, &query).await?;
-            let types = answer.logical_plan().get_parameter_types()?;
+            let (answer, _) = query::logical_plan(&session, &query).await?;
+            let types = answer.get_parameter_types()?;
             let type_of = |number: usize| types.get(&format!("${number}")).cloned().flatten();
             Ok((answer.schema().inner().clone(), (1..=types.len()).map(type_of).collect()))
         })

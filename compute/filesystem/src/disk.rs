@@ -41,7 +41,23 @@ pub fn matching(pattern: &str) -> io::Result<Matches> {
         return Err(io::Error::other(format!("{} is a link out of its folder: {remedy}", link.display())));
     }
     found.skipped.extend(walk.links);
+    if found.files.iter().any(|file| file.path.is_symlink()) {
+        skip_links_to_matches(&mut found);
+    }
     Ok(found)
+}
+
+/// Skips a link such as `latest.csv` if the file that it leads to is read anyway. One with another extension
+/// may not be, since tables leave out other formats.
+fn skip_links_to_matches(found: &mut Matches) {
+    let files = found.files.iter().filter(|file| !file.path.is_symlink());
+    let files: HashSet<PathBuf> = files.filter_map(|file| file.path.canonicalize().ok()).collect();
+    let links = found.files.extract_if(.., |file| {
+        let is_read =
+            |target: PathBuf| target.extension() == file.path.extension() && files.contains(&target);
+        file.path.is_symlink() && file.path.canonicalize().is_ok_and(is_read)
+    });
+    found.skipped.extend(links.map(|link| link.path));
 }
 
 #[derive(Default)]

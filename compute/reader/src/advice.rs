@@ -2,6 +2,7 @@
 
 use crate::date::{DateOrders, looks_like_date};
 use crate::layout::ColumnLayout;
+use crate::tally::hour_digits;
 
 pub fn why_type(column: &ColumnLayout) -> String {
     let because = column.witness.as_ref().map(|witness| format!(" because of {witness}"));
@@ -37,6 +38,7 @@ fn general_remedy(value: &str, unquoted: &str) -> &'static str {
             && is_number(&text.replace(['.', '/', '-'], ""))
     };
     match () {
+        () if hour_digits(unquoted).is_some() => "CAST(... AS TIME) reads times of day",
         () if is_date(value) => "The option dates=day-first or dates=month-first reads such dates",
         () if looks_like_date(unquoted)
             || value.matches('/').count() == 2

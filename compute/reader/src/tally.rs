@@ -108,6 +108,13 @@ impl Tally {
             && (self.numbers > 0 || self.examples.len() > PLACEHOLDERS)
     }
 
+    /// Returns true for times of day whose text has another order, as that of `9:05` and `01:05 PM` has.
+    fn has_unsorted_times(&self) -> bool {
+        let values = || self.examples.iter().chain(&self.first_number);
+        values().all(|value| hour_digits(value).is_some())
+            && values().any(|value| hour_digits(value) == Some(1) || value.ends_with(['M', 'm']))
+    }
+
     /// Marks a column that was inferred as text although most of its values look like numbers or times, and
     /// does the same for its fields.
     pub fn mark(&self, column: &mut ColumnLayout) {
@@ -128,10 +135,19 @@ impl Tally {
             let has_mostly_numbers =
                 self.numbers > 0 && (self.numbers >= self.words || self.examples.len() <= PLACEHOLDERS);
             column.width = self.width;
-            column.has_numbers_as_text = has_mostly_numbers && self.width.is_none();
+            column.has_numbers_as_text =
+                has_mostly_numbers && self.width.is_none() || self.has_unsorted_times();
             column.spellings = self.spellings;
         }
     }
+}
+
+/// Returns the length of the hour, if `text` is written like a time of day.
+pub fn hour_digits(text: &str) -> Option<usize> {
+    let (hour, rest) = text.split_once(':')?;
+    let rest = rest.trim_end_matches([' ', 'A', 'P', 'M', 'a', 'p', 'm']);
+    let is_part = |character: char| character.is_ascii_digit() || ":.".contains(character);
+    (hour.parse::<u8>().is_ok() && rest.len() >= 2 && rest.chars().all(is_part)).then_some(hour.len())
 }
 
 /// Returns true if a person would read `text` as a number or a date: `1,5`, `$9.50`, `12 %`, `1e-400`,

@@ -112,6 +112,10 @@ pub struct Totals {
     first: Option<(u64, String)>,
     /// The line of the latest row, if it holds a sum and is the only one without a label.
     unlabelled: Option<u64>,
+    /// The line of the first row, if it has the label of a total.
+    leading: Option<u64>,
+    /// The numbers of that row.
+    leading_numbers: Vec<(usize, f64)>,
 }
 
 impl Totals {
@@ -131,6 +135,10 @@ impl Totals {
         self.unlabelled =
             (!is_labelled && !self.has_unlabelled && self.rows > 1 && holds_sum()).then_some(line);
         self.has_unlabelled |= !is_labelled;
+        if self.rows == 0 && names_total(label) {
+            self.leading = Some(line);
+            self.leading_numbers.clone_from(&self.numbers);
+        }
         self.rows += 1;
         if is_total {
             self.first.get_or_insert_with(|| (line, label.to_owned()));
@@ -139,6 +147,14 @@ impl Totals {
             self.sums.resize(self.sums.len().max(field + 1), 0.0);
             self.sums[field] += number;
         }
+    }
+
+    /// Returns true if the first row holds the sum of at least two further ones, as in official statistics.
+    fn begins_with_sum(&self) -> bool {
+        let is_half = |&(field, number): &(usize, f64)| {
+            number != 0.0 && (self.sums[field] - 2.0 * number).abs() <= number.abs() * TOLERANCE
+        };
+        self.rows > 2 && self.leading_numbers.iter().any(is_half)
     }
 
     /// Adds the findings to a file. `is_whole` means that all of its rows have been added.
@@ -151,10 +167,13 @@ impl Totals {
         let row = match (&self.first, self.unlabelled) {
             (Some((line, label)), _) => format!("line {line} ({})", quoted(label)),
             (None, Some(line)) if is_whole => format!("line {line}"),
+            _ if let Some(line) = self.leading.filter(|_| is_whole && self.begins_with_sum()) => {
+                format!("line {line}")
+            }
             _ => return,
         };
         file.doubts.push(format!(
-            "{row} holds the sum of the rows above it, so sums would count them twice. The option totals=keep \
+            "{row} holds the sum of other rows, so sums would count them twice. The option totals=keep \
              reads it as a row, which WHERE can leave out"
         ));
     }

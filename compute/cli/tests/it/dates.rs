@@ -48,6 +48,14 @@ fn other_dates_are_not_ordered() {
 }
 
 #[test]
+fn times_of_day_are_ordered_as_text_only_if_that_is_their_order() {
+    for times in ["9:05|10:05|11:05|12:05|13:05", "11:05 AM|01:05 PM"] {
+        with_days(times).refused("a.csv", LATEST, "CAST(... AS TIME)");
+    }
+    assert_eq!(with_days("09:05|10:05").answer("a.csv", LATEST), "day\n10:05\n");
+}
+
+#[test]
 fn an_ambiguous_date_is_not_compared_with_one_of_another_form() {
     let shell = with_days("05/03/2026|06/03/2026");
     let query = "SELECT count(*) AS n FROM t WHERE day = '2026-03-05'";

@@ -27,6 +27,16 @@ fn folders_are_read_to_any_depth() {
 }
 
 #[test]
+fn a_link_to_a_file_of_the_table_adds_no_rows() {
+    let shell = Shell::new(&[("d/a.csv", "x\n1\n"), ("old/b.csv", "x\n2\n")]);
+    std::os::unix::fs::symlink("a.csv", shell.path("d/latest.csv")).unwrap();
+    std::os::unix::fs::symlink("../old/b.csv", shell.path("d/b.csv")).unwrap();
+    for pattern in ["d", "d/*.csv"] {
+        assert_eq!(shell.warned(pattern, SUM, "not read: d/latest.csv"), "x\n3\n");
+    }
+}
+
+#[test]
 fn rows_are_neither_left_out_nor_read_twice() {
     let shell = Shell::new(&[("d/a/a.csv", "x\n1\n"), ("old/b.csv", "x\n2\n")]);
     std::os::unix::fs::symlink("a", shell.path("d/latest")).unwrap();

@@ -73,6 +73,15 @@ fn copy_replaces_and_adds_only_if_it_is_told_to() {
 }
 
 #[test]
+fn a_copy_that_is_only_prepared_writes_nothing() {
+    let folder = crate::data::folder(&[]);
+    let file = folder.path().join("new.csv");
+    let statement = format!("COPY (SELECT 1 AS v) TO '{}'", file.display());
+    quorate_dataset::Context::local().prepare(&statement).unwrap();
+    assert!(!file.exists());
+}
+
+#[test]
 fn a_failed_copy_or_insert_leaves_no_rows() {
     let shell = Shell::new(&[("keep.csv", "v\n1\n"), ("old/a.csv", "v\n1\n")]);
     let rows = "SELECT value + 0 / (200000 - value) AS v FROM generate_series(1, 200000)";

@@ -10,6 +10,14 @@ use crate::shell::Shell;
 const SUM: &str = "SELECT sum(amount) AS s FROM t";
 
 #[test]
+fn a_total_above_its_rows_is_named() {
+    let shell = Shell::new(&[("a.csv", "item,amount\nTotal,7\nx,3\ny,4\n")]);
+    shell.refused("a.csv", SUM, "line 2 holds the sum of other rows");
+    shell.write("a.csv", "item,amount\nTotal,7\nx,3\ny,5\n");
+    assert_eq!(shell.answer("a.csv", SUM), "s\n15\n");
+}
+
+#[test]
 fn a_total_is_named() {
     for (rest, cause) in [
         ("Total,,30.5\n", "a.csv: line 4 (\"Total\") holds the sum"),

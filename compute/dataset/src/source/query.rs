@@ -35,12 +35,18 @@ use crate::source::{copy, dates, statement};
 
 /// Plans a query. A statement that changes something is also run.
 pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
+    let (plan, allowed) = logical_plan(session, query).await?;
+    copy::execute(session, plan, allowed).await
+}
+
+/// Plans a statement, and runs nothing.
+pub async fn logical_plan(session: &SessionContext, query: &str) -> Result<(LogicalPlan, copy::Allowed)> {
     let state = session.state();
     let mut statement = statement::parse(&state, query)?;
     for_each_expression(&mut statement, &mut keep_digits);
     let allowed = copy::take_options(&mut statement)?;
     let plan = Planner::new(session, state, statement).await?.plan().await?;
-    copy::execute(session, plan, allowed).await
+    Ok((plan, allowed))
 }
 
 /// Plans a statement, and checks the arguments of its functions. DataFusion would check those outside the
