@@ -22,16 +22,27 @@ pub struct Request {
     pub parameters: Value,
     pub output: PathBuf,
     pub keys: Option<String>,
+    pub merges_keys: bool,
     pub partitions: Option<usize>,
 }
 
 /// Writes a job into the store, and returns its id.
 pub async fn submit(store: &Client, secret: &Secret, request: Request) -> Result<String, Error> {
-    let Request { name, parameters, output, keys, partitions } = request;
+    let Request { name, parameters, output, keys, merges_keys, partitions } = request;
     check_free(&output).map_err(|error| Error::output(&output, error))?;
     let output = absolute(&output)?;
     let state = State::Queued;
-    let record = Record { name, parameters, output, keys, partitions, build: build()?, attempts: 0, state };
+    let record = Record {
+        name,
+        parameters,
+        output,
+        keys,
+        merges_keys,
+        partitions,
+        build: build()?,
+        attempts: 0,
+        state,
+    };
     // A signature covers the revision at which the key is created, which is not known yet. So if there is a
     // secret, the key is first created with a cancelled job record, which no scheduler runs. The signed
     // record then replaces it.

@@ -51,7 +51,8 @@ impl Command {
             Command::Executor(options) => executor::serve(&options, jobs).await,
             Command::Jobs { store } => list(&store).await,
             Command::Cancel { id, store } => {
-                let was_active = cancel(&store.connect().await?, &store.secret()?, &id).await?;
+                let client = store.connect().await?;
+                let was_active = cancel(&client, &store.secret()?.in_store(&client).await?, &id).await?;
                 if was_active { Ok(()) } else { Err(Error::new(format!("{id} has ended already"))) }
             }
             Command::Lineage { id, store } => {

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use crate::error::Error;
 use crate::jobs::{Built, Job, Jobs};
 use crate::keys::{connect, put_lines};
-use crate::record::{Address, Files, JOBS, PROGRESS, Progress, Record, State};
+use crate::record::{Address, CLAIMS, Files, JOBS, PROGRESS, Progress, Record, State};
 use crate::run::{Run, Scheduler};
 use crate::store::{Access, Entry, Keys};
 
@@ -94,7 +94,7 @@ impl Driver {
         }
         let State::Committing(files) = held.record.state.clone() else { return Err(Taken) };
         let visible = match &held.record.keys {
-            Some(prefix) => self.put(&files, prefix).await,
+            Some(prefix) => self.put(held, &files, prefix).await,
             None => make_visible(&files, &held.record.output),
         };
         if let Err(error) = visible {
@@ -112,12 +112,17 @@ impl Driver {
     }
 
     /// Writes the lines of a complete output into the store as keys. This is idempotent, so the next
-    /// scheduler may repeat it.
-    async fn put(&self, files: &Files, prefix: &str) -> Result<(), Error> {
+    /// scheduler may repeat it. The job's claim tells that scheduler that the keys there are the job's own.
+    async fn put(&self, held: &Held, files: &Files, prefix: &str) -> Result<(), Error> {
         let (leadership, revision) = &self.leadership;
         let leads = Compare::create_revision(leadership.clone(), CompareOp::Equal, *revision);
         let paths: Vec<PathBuf> = files.parts.iter().map(|(_, name, _)| files.folder.join(name)).collect();
-        put_lines(&self.store, &paths, prefix, &[leads], files.is_escaped).await
+        let key = format!("{CLAIMS}{}", held.id);
+        let value = held.entry.created.to_string();
+        let known = self.store.clone().get(key.clone(), None).await?;
+        let is_claimed = known.kvs().iter().any(|kv| kv.value() == value.as_bytes());
+        let claim = (!held.record.merges_keys && !is_claimed).then(|| vec![TxnOp::put(key, value, None)]);
+        put_lines(&self.store, &paths, prefix, &[leads], claim, files.is_escaped).await
     }
 
     /// Changes the job's state in the store, and then in `held`.

@@ -96,6 +96,7 @@ pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     let secret = options.store.secret()?;
     options.listen.check_protected(&options.store).await?;
     let store = options.store.connect().await?;
+    let secret = secret.in_store(&store).await?;
     let build = build()?;
     let mut schedulers = follow(&store, SCHEDULER).await?;
     let told_to_end = options.parent.ended();

@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use etcd_client::{Client, Compare, GetOptions, Txn, TxnOp};
+use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp};
 use quorate_dataset::cluster::unescape;
 use quorate_dataset::{Context, Dataset, Text};
 use quorate_filesystem::File;
@@ -131,10 +131,12 @@ fn end_of(prefix: &str) -> Vec<u8> {
 pub async fn check_no_keys(store: &Client, prefix: &str) -> Result<(), Error> {
     match store.clone().get(prefix, Some(GetOptions::new().with_prefix().with_count_only())).await?.count() {
         0 => Ok(()),
-        _ => Err(Error::new(format!(
-            "{prefix} has keys already: delete them, or add to them with --merge-keys"
-        ))),
+        _ => Err(has_keys(prefix)),
     }
+}
+
+fn has_keys(prefix: &str) -> Error {
+    Error::new(format!("{prefix} has keys already: delete them, or add to them with --merge-keys"))
 }
 
 /// Fails if two lines have the same key, since only one of their values would be kept.
@@ -155,12 +157,14 @@ fn check_unique(files: &[PathBuf]) -> Result<(), Error> {
 
 /// Writes each line of `files` to the store. A line is a key, a tab and a value, and `prefix` is put before
 /// the key. With `is_escaped`, key and value are unescaped first. Every transaction is conditional on
-/// `guard`.
+/// `guard`. With a `claim`, the first one also requires that no key begins with `prefix`, and includes the
+/// claim's operations.
 pub async fn put_lines(
     store: &Client,
     files: &[PathBuf],
     prefix: &str,
     guard: &[Compare],
+    mut claim: Option<Vec<TxnOp>>,
     is_escaped: bool,
 ) -> Result<(), Error> {
     check_unique(files)?;
@@ -171,18 +175,34 @@ pub async fn put_lines(
             let line = line?;
             let (key, value) = line.split_once('\t').unwrap_or((&line, ""));
             let more = prefix.len() + line.len();
-            if operations.len() == TRANSACTION_KEYS || bytes + more > TRANSACTION_BYTES {
-                put(store, guard, std::mem::take(&mut operations)).await?;
+            if operations.len() == TRANSACTION_KEYS || bytes > 0 && bytes + more > TRANSACTION_BYTES {
+                put(store, prefix, guard, claim.take(), std::mem::take(&mut operations)).await?;
                 bytes = 0;
             }
             bytes += more;
             operations.push(TxnOp::put(format!("{prefix}{}", plain(key)), &*plain(value), None));
         }
     }
-    put(store, guard, operations).await
+    put(store, prefix, guard, claim, operations).await
 }
 
-async fn put(store: &Client, guard: &[Compare], operations: Vec<TxnOp>) -> Result<(), Error> {
-    let done = store.clone().txn(Txn::new().when(guard).and_then(operations)).await?;
-    if done.succeeded() { Ok(()) } else { Err(Error::new("another scheduler leads")) }
+async fn put(
+    store: &Client,
+    prefix: &str,
+    guard: &[Compare],
+    claim: Option<Vec<TxnOp>>,
+    mut operations: Vec<TxnOp>,
+) -> Result<(), Error> {
+    let mut conditions = guard.to_vec();
+    let is_first = claim.is_some();
+    if let Some(claim) = claim {
+        let from = if prefix.is_empty() { "\0" } else { prefix };
+        conditions.push(Compare::version(from, CompareOp::Equal, 0).with_range(end_of(prefix)));
+        operations.extend(claim);
+    }
+    match store.clone().txn(Txn::new().when(conditions).and_then(operations)).await?.succeeded() {
+        true => Ok(()),
+        false if is_first => Err(has_keys(prefix)),
+        false => Err(Error::new("another scheduler leads")),
+    }
 }

@@ -93,6 +93,7 @@ fn start(options: &Options, is_executor: bool) -> Result<Child, Error> {
             command.arg(flag).arg(path);
         }
     }
+    command.args(options.store.no_secret.then_some("--no-secret"));
     if let Some(user) = &options.store.user {
         // Pass the password in the environment, because other users can see a process's arguments.
         command.env("ETCDCTL_USER", user);

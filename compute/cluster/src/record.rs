@@ -3,13 +3,15 @@
 //! | key | value | written by |
 //! |---|---|---|
 //! | `/compute/jobs/ID` | [`Record`] | the client, then the scheduler, each by compare-and-swap |
+//! | `/compute/claims/ID` | the create revision of the job's key | the scheduler, with the first keys of a job's result |
 //! | `/compute/progress/ID` | [`Progress`] | the scheduler, under its lease |
 //! | `/compute/scheduler/…` | [`Address`] | candidates, each under its lease, by etcd's election recipe |
 //! | `/compute/executors/ID` | [`Address`] | each executor, under its lease |
 //!
 //! With a [`Secret`], job records and the addresses of executors are signed. A job record's signature also
 //! covers the create revision and the version of its key. That pair of numbers never repeats for a key, so an
-//! attacker cannot rerun a job by writing back an old signed value.
+//! attacker cannot rerun a job by writing back an old signed value. A restored store skips ahead in its
+//! revisions, and all signatures cover the store's cluster id.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,6 +26,7 @@ use crate::secret::Secret;
 use crate::store::Entry;
 
 pub const JOBS: &str = "/compute/jobs/";
+pub const CLAIMS: &str = "/compute/claims/";
 pub const PROGRESS: &str = "/compute/progress/";
 pub const SCHEDULER: &str = "/compute/scheduler";
 pub const EXECUTORS: &str = "/compute/executors/";
@@ -49,6 +52,9 @@ pub struct Record {
     pub output: PathBuf,
     /// If set, the output's lines are written to the store as keys with this prefix, and no folder is kept.
     pub keys: Option<String>,
+    /// Whether that prefix may have keys already.
+    #[serde(default)]
+    pub merges_keys: bool,
     /// The number of partitions. `None` means twice the number of processors of all executors.
     pub partitions: Option<usize>,
     /// The client's [`build`].

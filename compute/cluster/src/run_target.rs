@@ -139,7 +139,8 @@ impl RunTarget {
 
     #[tokio::main]
     async fn put(&self, folder: &Path, prefix: &str, is_escaped: bool) -> Result<(), Error> {
-        put_lines(&self.store.connect().await?, &files_in(folder)?, prefix, &[], is_escaped).await
+        let claim = (!self.merge_keys).then(Vec::new);
+        put_lines(&self.store.connect().await?, &files_in(folder)?, prefix, &[], claim, is_escaped).await
     }
 
     /// Returns the current revision of the key-value store, so that a job can read keys at that revision.
@@ -175,12 +176,14 @@ impl RunTarget {
         take: impl FnOnce(&Path, &[String]) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let (secret, store) = (self.store.secret()?, self.store.connect().await?);
+        let secret = secret.in_store(&store).await?;
         let (target, _parent) = self.target()?;
         let request = Request {
             name: name.to_owned(),
             parameters,
             output: target.clone(),
             keys: self.output_keys.clone(),
+            merges_keys: self.merge_keys,
             partitions: self.partitions,
         };
         let id = submit(&store, &secret, request).await?;

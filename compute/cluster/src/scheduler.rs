@@ -26,7 +26,7 @@ use crate::error::Error;
 use crate::jobs::Jobs;
 use crate::lineage::Lineage;
 use crate::listen::Listen;
-use crate::record::{Address, EXECUTORS, JOBS, Record, SCHEDULER, State, build};
+use crate::record::{Address, CLAIMS, EXECUTORS, JOBS, Record, SCHEDULER, State, build};
 use crate::run::{MESSAGE_BYTES, Scheduler, ballista};
 use crate::secret::{FLAG, Secret};
 use crate::signals;
@@ -58,6 +58,7 @@ pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     let secret = options.store.secret()?;
     options.listen.check_protected(&options.store).await?;
     let store = options.store.connect().await?;
+    let secret = secret.in_store(&store).await?;
     let listener = options.listen.bind().await?;
     let port = listener.local_addr()?.port();
     let address = Address {
@@ -209,7 +210,8 @@ async fn forget_oldest(store: &Client, records: &BTreeMap<String, (Record, Entry
     for (id, (_, entry)) in ended.into_iter().take(surplus) {
         let key = format!("{JOBS}{id}");
         let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, entry.modified);
-        let removal = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
+        let deletions = [key, format!("{CLAIMS}{id}")].map(|key| TxnOp::delete(key, None));
+        let removal = Txn::new().when([unchanged]).and_then(deletions);
         // If this fails, it is retried at the next change of any job.
         let _ = store.clone().txn(removal).await;
     }

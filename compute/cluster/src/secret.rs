@@ -5,9 +5,13 @@
 //! | connections to schedulers and executors | TLS with certificates on both sides. Each process derives the certificates from the secret |
 //! | the records of jobs and executors in the Quorate store | a signature (HMAC) in the first field of each record's JSON |
 //!
-//! Without a secret, nothing is signed or checked.
+//! By default the processes of one user share a secret in a private file. With `--no-secret`, nothing is
+//! signed or checked.
 
-use std::path::Path;
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +21,12 @@ use ballista_core::utils::{
 };
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use etcd_client::Client;
 use quorate_dataset::datafusion::prelude::SessionConfig;
+use quorate_filesystem::unique_name;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use ring::hmac;
+use ring::rand::{self, SystemRandom};
 use serde::Serialize;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig};
 
@@ -40,7 +47,11 @@ const SIGNATURE: &[u8] = br#"{"signature":""#;
 pub const FLAG: &str = "--secret-file";
 
 #[derive(Clone, Default)]
-pub struct Secret(Option<Arc<Keys>>);
+pub struct Secret {
+    keys: Option<Arc<Keys>>,
+    /// The cluster id of the store in which signatures are valid.
+    store: u64,
+}
 
 struct Keys {
     signing: hmac::Key,
@@ -54,13 +65,27 @@ impl Secret {
     pub fn read(path: &Path) -> Result<Self, Error> {
         let failed =
             |cause: &dyn std::fmt::Display| Error::new(format!("{FLAG} {}: {cause}", path.display()));
-        let bytes = std::fs::read(path).map_err(|error| failed(&error))?;
+        let bytes = fs::read(path).map_err(|error| failed(&error))?;
         if bytes.trim_ascii().len() < LEAST_BYTES {
             return Err(failed(&format!(
                 "a secret has at least {LEAST_BYTES} bytes; `openssl rand -hex 32` makes one"
             )));
         }
         Self::new(bytes.trim_ascii()).map_err(|error| failed(&error))
+    }
+
+    /// Reads the secret of this process's user, and creates it if there is none.
+    pub fn of_user() -> Result<Self, Error> {
+        let folder = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
+        let folder = folder.or_else(|| Some(std::env::home_dir()?.join(".local/state")));
+        let folder = folder.ok_or_else(|| Error::new(format!("the user has no home folder: give {FLAG}")))?;
+        let path = folder.join("quorate/compute-secret");
+        if !path.exists() {
+            create(&path).map_err(|error| {
+                Error::new(format!("cannot create {} ({error}): give {FLAG}", path.display()))
+            })?;
+        }
+        Self::read(&path)
     }
 
     fn new(secret: &[u8]) -> Result<Self, rcgen::Error> {
@@ -74,31 +99,39 @@ impl Secret {
         let key = KeyPair::try_from([PKCS8, derive("quorate compute authority").as_ref()].concat())?;
         let (authority, key) = (CertifiedIssuer::self_signed(authority, key)?, KeyPair::generate()?);
         let certificate = CertificateParams::new([NAME.to_owned()])?.signed_by(&key, &authority)?;
-        Ok(Secret(Some(Arc::new(Keys {
+        let keys = Keys {
             signing: hmac::Key::new(hmac::HMAC_SHA256, derive("quorate compute signatures").as_ref()),
             fingerprint: BASE64_STANDARD.encode(&derive("quorate compute fingerprint").as_ref()[..9]),
             authority: Certificate::from_pem(authority.pem()),
             identity: Identity::from_pem(certificate.pem(), key.serialize_pem()),
-        }))))
+        };
+        Ok(Secret { keys: Some(Arc::new(keys)), store: 0 })
+    }
+
+    /// Returns the secret whose signatures are valid in this store only.
+    pub async fn in_store(self, store: &Client) -> Result<Self, Error> {
+        let answer = store.clone().get("/compute", None).await?;
+        Ok(Secret { store: answer.header().map_or(0, |header| header.cluster_id()), ..self })
     }
 
     pub fn is_set(&self) -> bool {
-        self.0.is_some()
+        self.keys.is_some()
     }
 
     /// Returns a fingerprint that lets processes notice that their secrets differ, for an error message. It
     /// authenticates nothing.
     pub fn fingerprint(&self) -> Option<String> {
-        self.0.as_ref().map(|keys| keys.fingerprint.clone())
+        self.keys.as_ref().map(|keys| keys.fingerprint.clone())
     }
 
     /// Returns an object as JSON, signed if a secret is set. The signature also covers `place`, which
     /// identifies where in the store the value will be written, so a copy elsewhere is not valid.
     pub fn sign(&self, place: &str, object: &impl Serialize) -> Result<Vec<u8>, Error> {
         let json = serde_json::to_vec(object)?;
-        let Some(keys) = &self.0 else { return Ok(json) };
+        let Some(keys) = &self.keys else { return Ok(json) };
         let members = &json[1..];
-        let signature = BASE64_STANDARD.encode(hmac::sign(&keys.signing, &message(place, members)));
+        let signature =
+            BASE64_STANDARD.encode(hmac::sign(&keys.signing, &message(self.store, place, members)));
         Ok([SIGNATURE, signature.as_bytes(), b"\",", members].concat())
     }
 
@@ -110,21 +143,21 @@ impl Secret {
     /// Returns true if `value` was signed for `place` (its location in the store) with the secret, or if no
     /// secret is set.
     pub fn has_signed(&self, place: &str, value: &[u8]) -> bool {
-        let Some(keys) = &self.0 else { return true };
+        let Some(keys) = &self.keys else { return true };
         let parts = || {
             let rest = value.strip_prefix(SIGNATURE)?;
             let (signature, rest) = rest.split_at(rest.iter().position(|byte| *byte == b'"')?);
             Some((BASE64_STANDARD.decode(signature).ok()?, rest.strip_prefix(b"\",")?))
         };
         parts().is_some_and(|(signature, members)| {
-            hmac::verify(&keys.signing, &message(place, members), &signature).is_ok()
+            hmac::verify(&keys.signing, &message(self.store, place, members), &signature).is_ok()
         })
     }
 
     /// Returns a gRPC server. If a secret is set, it accepts connections only from holders of that secret.
     pub fn server(&self) -> Result<Server, Error> {
         let server = create_grpc_server(&GrpcServerConfig::default());
-        let Some(keys) = &self.0 else { return Ok(server) };
+        let Some(keys) = &self.keys else { return Ok(server) };
         // The libraries bring two providers, so rustls cannot choose. This fails if one is installed already.
         _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let tls =
@@ -136,7 +169,7 @@ impl Secret {
 
     /// Returns a function that configures mutual TLS on an endpoint, if a secret is set.
     pub fn client(&self) -> EndpointOverrideFn {
-        let keys = self.0.clone();
+        let keys = self.keys.clone();
         Arc::new(move |mut endpoint: Endpoint| {
             let Some(keys) = &keys else { return Ok(endpoint) };
             // Ballista's scheduler always builds `http` URLs. Change them to `https`, or TLS would not be
@@ -160,8 +193,23 @@ impl Secret {
     }
 }
 
-fn message(place: &str, members: &[u8]) -> Vec<u8> {
-    [&place.len().to_be_bytes(), place.as_bytes(), members].concat()
+/// Creates a file with a random secret that only its owner can read, unless another process is faster.
+fn create(path: &Path) -> io::Result<()> {
+    let folder = path.parent().unwrap_or(path);
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    let random = rand::generate::<[u8; 32]>(&SystemRandom::new());
+    let random = random.map_err(|_| io::Error::other("the system gives no random numbers"))?;
+    let partial = folder.join(format!(".partial-{}", unique_name()));
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
+    let linked = writeln!(file, "{}", BASE64_STANDARD.encode(random.expose()))
+        .and_then(|()| file.sync_all())
+        .and_then(|()| fs::hard_link(&partial, path));
+    fs::remove_file(partial)?;
+    linked.or_else(|error| if error.kind() == ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
+}
+
+fn message(store: u64, place: &str, members: &[u8]) -> Vec<u8> {
+    [&store.to_be_bytes()[..], &place.len().to_be_bytes(), place.as_bytes(), members].concat()
 }
 
 #[cfg(test)]
@@ -191,8 +239,8 @@ mod tests {
         assert!(is_answered(same.client()(endpoint.clone()).unwrap()).await);
         assert!(!is_answered(other.client()(endpoint.clone()).unwrap()).await);
         let trusting =
-            ClientTlsConfig::new().domain_name(NAME).ca_certificate(ours.0.unwrap().authority.clone());
-        for tls in [trusting.clone(), trusting.identity(other.0.unwrap().identity.clone())] {
+            ClientTlsConfig::new().domain_name(NAME).ca_certificate(ours.keys.unwrap().authority.clone());
+        for tls in [trusting.clone(), trusting.identity(other.keys.unwrap().identity.clone())] {
             assert!(!is_answered(endpoint.clone().tls_config(tls).unwrap()).await);
         }
     }
@@ -205,6 +253,7 @@ mod tests {
         assert!(same.has_signed("a", &signed));
         assert_eq!(serde_json::from_slice::<serde_json::Value>(&signed).unwrap()["state"], "queued");
         assert!(!other.has_signed("a", &signed) && !ours.has_signed("b", &signed));
+        assert!(!Secret { store: 1, ..same }.has_signed("a", &signed));
         assert!(!ours.has_signed("a", &Secret::default().sign("a", &object).unwrap()));
         for at in 0..signed.len() {
             let mut changed = signed.clone();

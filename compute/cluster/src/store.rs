@@ -52,14 +52,21 @@ pub struct Access {
     #[arg(long, global = true, env = "ETCDCTL_USER", value_name = "USER", hide_env_values = true)]
     pub user: Option<String>,
     /// A file with the compute cluster's shared secret. All schedulers, executors and clients must use the
-    /// same secret
+    /// same secret [default: quorate/compute-secret in $XDG_STATE_HOME or ~/.local/state, which is created]
     #[arg(long, global = true, env = "QUORATE_COMPUTE_SECRET_FILE", value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
+    /// Use no secret, so that every user of this machine can run jobs and read their data
+    #[arg(long, global = true, env = "QUORATE_COMPUTE_NO_SECRET", conflicts_with = "secret_file")]
+    pub no_secret: bool,
 }
 
 impl Access {
     pub fn secret(&self) -> Result<Secret, Error> {
-        self.secret_file.as_deref().map_or_else(|| Ok(Secret::default()), Secret::read)
+        match &self.secret_file {
+            Some(path) => Secret::read(path),
+            None if self.no_secret => Ok(Secret::default()),
+            None => Secret::of_user(),
+        }
     }
 
     /// Returns the name and the password of the user, if there are both.

@@ -25,8 +25,9 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum::apply;
+use quorate_reader::{exact_cast, is_inexact};
 
-use crate::decimals::{exact_cast, is_inexact, median_type};
+use crate::decimals::median_type;
 use crate::error::Error;
 use crate::extreme::extreme;
 use crate::sum::mean_of_durations;

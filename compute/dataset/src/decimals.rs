@@ -6,16 +6,14 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray, Float64Array, StringArray};
-use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
-use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type};
-use datafusion::arrow::error::ArrowError;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr,
 };
-use datafusion::logical_expr::{Expr, ExprSchemable, expr_fn, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection, Union, expr_fn, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, LtEq, NotEq};
 
 use crate::checked::Checked;
@@ -103,55 +101,31 @@ pub fn median_type(operand: &DataType) -> DataType {
     }
 }
 
-/// Returns true if Arrow's own cast between these types may round wrongly, so that [`exact_cast`] is needed.
-pub fn is_inexact(from: &DataType, to: &DataType) -> bool {
-    matches!(
-        (from, to),
-        (DataType::Decimal128(_, 1..), DataType::Float64) | (DataType::Float64, DataType::Decimal128(_, 1..))
-    )
-}
-
-/// Casts a decimal to the nearest double, or a double to the decimal with the same printed digits.
-///
-/// # Errors
-/// Fails if a value does not fit. If `is_safe` is true, such a value becomes null instead.
-pub fn exact_cast(values: &ArrayRef, to: &DataType, is_safe: bool) -> Result<ArrayRef, ArrowError> {
-    /// Doubles hold all whole numbers up to 2^53 exactly, and all powers of ten up to 10^22.
-    const EXACT: (u128, i8) = (1 << 53, 22);
-    let options = CastOptions { safe: is_safe, ..CastOptions::default() };
-    if !is_inexact(values.data_type(), to) {
-        return cast_with_options(values, to, &options);
-    }
-    let Some(decimals) = values.as_primitive_opt::<Decimal128Type>() else {
-        let doubles = values.as_primitive::<Float64Type>();
-        if !is_safe {
-            doubles.iter().flatten().try_for_each(|value| check_not_tiny(value, to))?;
+/// Makes a column of a `UNION` a double if its inputs have doubles and decimals.
+pub fn unite_as_doubles(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut has_changed = false;
+    let of_node = |node: LogicalPlan| {
+        let LogicalPlan::Union(Union { inputs, .. }) = &node else {
+            let node = if has_changed { node.recompute_schema()? } else { node };
+            return Ok(Transformed::new_transformed(node, has_changed));
+        };
+        let has =
+            |at, is: fn(&DataType) -> bool| inputs.iter().any(|it| is(it.schema().field(at).data_type()));
+        let is_mixed = |at| has(at, DataType::is_floating) && has(at, DataType::is_decimal);
+        has_changed |= (0..node.schema().fields().len()).any(is_mixed);
+        if !has_changed {
+            return Ok(Transformed::no(node));
         }
-        // Convert through text. Rust never prints an exponent, so the text is a valid decimal.
-        let texts: StringArray = doubles.iter().map(|value| Some(value?.to_string())).collect();
-        return cast_with_options(&texts, to, &options);
+        let converted = |input: &Arc<LogicalPlan>| {
+            let columns =
+                input.schema().columns().into_iter().enumerate().map(|(at, it)| match is_mixed(at) {
+                    true => as_double(Expr::Column(it.clone())).alias_qualified(it.relation, it.name),
+                    false => Expr::Column(it),
+                });
+            Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns.collect(), input.clone())?)))
+        };
+        let inputs = inputs.iter().map(converted).collect::<Result<_>>()?;
+        Ok(Transformed::yes(LogicalPlan::Union(Union::try_new_with_loose_types(inputs)?)))
     };
-    let scale = decimals.scale();
-    if scale > EXACT.1 || decimals.values().iter().any(|value| value.unsigned_abs() > EXACT.0) {
-        return cast_with_options(&cast(values, &DataType::Utf8)?, to, &options);
-    }
-    let power = 10i128.pow(scale as u32) as f64;
-    let doubles: Float64Array = decimals.unary(|value| value as i64 as f64 / power);
-    Ok(Arc::new(doubles))
-}
-
-/// Returns an error if a tiny double would lose digits in a cast to a decimal of scale 15. DataFusion inserts
-/// that cast when it needs a common type for doubles and decimals.
-fn check_not_tiny(value: f64, to: &DataType) -> Result<(), ArrowError> {
-    const UNITED_SCALE: i8 = 15;
-    const TINY: f64 = 1e-9;
-    let digits = || value.to_string().split_once('.').map_or(0, |(_, fraction)| fraction.len());
-    if matches!(to, DataType::Decimal128(_, UNITED_SCALE))
-        && value.abs() < TINY
-        && digits() > UNITED_SCALE as usize
-    {
-        let remedy = "CAST the decimals that it is combined with AS DOUBLE";
-        return Err(ArrowError::CastError(format!("{value:e} would lose its digits as a decimal: {remedy}")));
-    }
-    Ok(())
+    plan.transform_up_with_subqueries(of_node).data()
 }

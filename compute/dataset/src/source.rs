@@ -13,6 +13,7 @@ pub mod find;
 pub mod inputs;
 pub mod list;
 mod literals;
+mod memory_table;
 mod nesting;
 pub mod ordering;
 pub mod prune;

@@ -37,6 +37,9 @@ pub fn matching(pattern: &str) -> io::Result<Matches> {
         }
     }
     if let Some(link) = walk.links.iter().find(|link| !walk.has_seen(link)) {
+        if let Err(error) = link.metadata() {
+            return Err(io::Error::other(format!("{} is a broken link: {error}", link.display())));
+        }
         let remedy = "name the files with a pattern, whose wildcards follow links";
         return Err(io::Error::other(format!("{} is a link out of its folder: {remedy}", link.display())));
     }

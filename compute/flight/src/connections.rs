@@ -22,6 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::open_answer::OpenAnswer;
+use crate::owner::{self, Direction};
 
 const MAX_CONNECTIONS: u64 = 1024;
 /// The limit for the unread answers of queries that have ended. `--max-queries` bounds those of the others.
@@ -72,6 +73,13 @@ impl Connections {
                 }
             }
         })
+    }
+
+    /// Returns true if a connection over loopback comes from this process's user, or from root.
+    pub fn is_of_own_user(&self, peer: SocketAddr) -> bool {
+        let entries = self.0.lock();
+        peer.ip().to_canonical().is_loopback()
+            && entries.get(&peer).is_some_and(|it| owner::check(&it.socket, Direction::Accepted).is_ok())
     }
 
     /// Notes a call of a user who has logged in.

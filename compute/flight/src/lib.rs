@@ -9,7 +9,7 @@
 //! | `server` | the listener, and what it demands beyond loopback |
 //! | `connections`, `turns` | how clients share descriptors and workers |
 //! | `open_answer` | tracks an answer until its last byte is sent, so that unread ones can be bounded |
-//! | `logins` | passwords and tokens |
+//! | `logins`, `owner` | passwords and tokens; without them, the store's check of a connection's user |
 //! | `service`, `metadata` | the calls of Flight SQL |
 //! | `workers` | starts workers, relays their answers, and ends them |
 //! | `messages` | what the server and a worker send each other |
@@ -20,6 +20,9 @@ mod logins;
 mod messages;
 mod metadata;
 mod open_answer;
+#[cfg_attr(not(test), expect(dead_code, reason = "this server dials no connection"))]
+#[path = "../../../platform/ports/src/owner.rs"]
+mod owner;
 mod server;
 mod service;
 mod turns;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use arrow_flight::flight_service_server::FlightServiceServer;
 use clap::Args;
 use tokio::net::{TcpListener, lookup_host};
-use tonic::Request;
 use tonic::transport::{Identity, Server, ServerTlsConfig};
+use tonic::{Request, Status};
 use tower::util::MapResponseLayer;
 
 use crate::connections::Connections;
@@ -43,7 +43,8 @@ pub struct Options {
     /// The private key of --cert-file, in PEM
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
-    /// A file with a line NAME:PASSWORD for each user who may log in
+    /// A file with a line NAME:PASSWORD for each user who may log in [default: only the user who runs the
+    /// server, and root, may connect]
     #[arg(long, value_name = "FILE")]
     users_file: Option<PathBuf>,
     /// How many queries run at a time. One client may run all but one. Each gets an equal share of --memory
@@ -113,7 +114,13 @@ pub async fn serve(options: &Options, tables: Vec<String>, worker: Vec<OsString>
     println!("Flight SQL is served at {scheme}://{address}");
     let service = Service { workers, logins: logins.clone(), tables };
     let incoming = connections.clone().accept(listener);
+    let has_logins = options.users_file.is_some();
     let admit = move |request: Request<()>| {
+        if !has_logins && !request.remote_addr().is_some_and(|peer| connections.is_of_own_user(peer)) {
+            return Err(Status::permission_denied(
+                "without --users-file, the server answers only its own user",
+            ));
+        }
         let user = logins.user(request.metadata())?;
         request.remote_addr().into_iter().for_each(|peer| connections.note_call(peer, user.clone()));
         Ok(request)

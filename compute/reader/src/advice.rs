@@ -61,3 +61,38 @@ fn general_remedy(value: &str, unquoted: &str) -> &'static str {
         () => "TRY_CAST(... AS DOUBLE) turns non-numeric values into NULL",
     }
 }
+
+/// Returns the error message for a function that rejects its argument's type. If the argument is a column
+/// whose type was inferred, the message quotes the value that caused this inference. `arguments` are
+/// the names of the columns in the calls, in lower case.
+pub fn wrong_argument(
+    arguments: &[String],
+    is_mentioned: impl Fn(&str) -> bool,
+    columns: Vec<ColumnLayout>,
+    function: &str,
+    takes_text: bool,
+) -> String {
+    let inferred = columns.into_iter().filter(|column| column.witness.is_some());
+    let (texts, typed): (Vec<_>, Vec<_>) = inferred.partition(|column| column.seen.data_type().is_string());
+    let is_argument = |column: &&ColumnLayout| arguments.contains(&column.name.to_lowercase());
+    if let Some(column) =
+        typed.iter().find(is_argument).filter(|_| takes_text || !texts.iter().any(|it| is_argument(&it)))
+    {
+        let name = &column.name;
+        let type_name = column.seen.type_name();
+        return format!(
+            "{function} does not take {type_name}: {}. The option type.{name}=text reads it as text, and CAST converts it",
+            why_type(column)
+        );
+    }
+    let mut meant: Vec<&ColumnLayout> = texts.iter().filter(is_argument).collect();
+    if meant.is_empty() {
+        // No argument has the name of a text column, but a subquery may have renamed one. Fall back to the
+        // text columns that hold mostly numbers and are mentioned anywhere in the statement.
+        meant =
+            texts.iter().filter(|column| column.has_numbers_as_text && is_mentioned(&column.name)).collect();
+    }
+    let Some(first) = meant.first() else { return format!("{function} does not take values of this type") };
+    let causes: Vec<String> = meant.iter().map(|column| why_type(column)).collect();
+    format!("{function} does not take text: {}. {}", causes.join("; "), remedy(first))
+}

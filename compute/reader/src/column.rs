@@ -1,5 +1,6 @@
 //! Column builders, whose values must fit the type inferred for the column.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use arrow::array::{
@@ -14,7 +15,7 @@ use crate::convert::convert;
 use crate::date::{DateOrders, Dates, date};
 use crate::declared;
 use crate::inferred_type::{InferredType, is_boolean};
-use crate::json::{Token, items, members};
+use crate::json::{Token, has_lone_surrogate, items, members};
 use crate::layout::ColumnLayout;
 use crate::number::{self, NumberType};
 use crate::options::Notation;
@@ -260,6 +261,7 @@ impl Column {
             return true;
         }
         match (&mut self.builder, token) {
+            (_, Token::Text(Cow::Owned(_))) if has_lone_surrogate(json) => return false,
             (Builder::Text(values), token) => {
                 let text = if let Token::Text(text) = &token { &**text } else { json };
                 values.append_value(text);

@@ -9,6 +9,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::inferred_type::InferredType;
+use crate::layout::quoted;
 use crate::{number, time};
 
 /// Lists and objects below this many levels stay text, so that no value overflows the stack.
@@ -45,7 +46,7 @@ impl<'a> Token<'a> {
 }
 
 /// Returns the text of a valid string. A lone surrogate, as left by a program that truncates text, becomes
-/// U+FFFD.
+/// U+FFFD. That serves inference only: a reader [refuses it](has_lone_surrogate).
 fn unescaped(json: &str) -> String {
     struct Lossy;
 
@@ -64,6 +65,27 @@ fn unescaped(json: &str) -> String {
     }
 
     serde_json::Deserializer::from_str(json).deserialize_bytes(Lossy).unwrap_or_else(|_| json.to_owned())
+}
+
+/// Returns true if a string within a valid JSON value has half a surrogate pair, which UTF-8 cannot hold.
+pub fn has_lone_surrogate(mut json: &str) -> bool {
+    let mut is_open = false;
+    while let Some((before, escape)) = json.split_once('\\') {
+        let digits = escape.strip_prefix('u').and_then(|rest| rest.get(..4));
+        let unit = digits.and_then(|digits| u16::from_str_radix(digits, 16).ok()).unwrap_or(0);
+        if is_open != (0xDC00..0xE000).contains(&unit) || is_open && !before.is_empty() {
+            return true;
+        }
+        is_open = (0xD800..0xDC00).contains(&unit);
+        json = escape.get(1 + digits.map_or(0, str::len)..).unwrap_or_default();
+    }
+    is_open
+}
+
+/// Returns why no column can hold a value, if that is so.
+pub fn defect(json: &str) -> Option<String> {
+    let remedy = "The option format=text reads the JSON as it is written";
+    has_lone_surrogate(json).then(|| format!("{} has half a surrogate pair. {remedy}", quoted(json)))
 }
 
 /// Infers the type of a value. A string stays text, even if it looks like a number.

@@ -16,11 +16,11 @@
 //! | `parquet`, `int96` | Parquet files, and the times that Spark writes into them |
 //! | `partition` | folders such as `year=2026` |
 //! | `number`, `date`, `time`, `versions`, `inferred_type`, `tally` | which type holds a column |
-//! | `given`, `declared`, `convert` | types that files store or users declare |
+//! | `given`, `declared`, `convert`, `exact` | types that files store or users declare, and casts between them |
 //! | `infer`, `merge`, `layout` | what is known before a table is read |
 //! | `split`, `read`, `column` | reading the table |
 //! | `objects` | JSON objects that are not in files |
-//! | `advice` | messages about the type of a column |
+//! | `advice`, `uses` | messages about the type of a column; which comparisons of it would be wrong |
 
 mod advice;
 mod column;
@@ -28,6 +28,7 @@ mod convert;
 mod date;
 mod declared;
 mod dialect;
+mod exact;
 mod given;
 mod heading;
 mod infer;
@@ -48,11 +49,13 @@ mod split;
 mod tally;
 mod time;
 mod totals;
+mod uses;
 mod versions;
 
 pub use self::parquet::{Bounds, ParquetFile, bounds};
-pub use advice::{remedy, why_type};
+pub use advice::{remedy, why_type, wrong_argument};
 pub use date::{Dates, looks_like_date};
+pub use exact::{exact_cast, is_inexact};
 pub use infer::{Depth, infer};
 pub use inferred_type::InferredType;
 pub use json::Arrangement;
@@ -65,6 +68,7 @@ pub use records::Dialect;
 pub use split::{Split, splits, splits_of};
 pub use tally::Spellings;
 pub use time::TimeForm;
+pub use uses::{Use, check_use};
 
 #[deprecated(since = "0.4.0", note = "renamed to `FileEncoding`")]
 pub type Coding = FileEncoding;

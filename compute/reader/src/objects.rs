@@ -107,6 +107,9 @@ impl<'a> ObjectReader<'a> {
         for ((layout, column), value) in self.wanted.iter_mut().zip(values) {
             let value = value.unwrap_or("null");
             if !column.push_json(value) {
+                if let Some(cause) = json::defect(value) {
+                    return Err(Misfit { cause, is_unseen: false });
+                }
                 let cause = format!(
                     "{} in {} is not of type {}",
                     quoted(value),

@@ -352,7 +352,8 @@ fn push_object(
     for (at, column) in columns.iter_mut() {
         match values[*at] {
             Some(value) if !column.push_json(value) => {
-                return Err(format!("{value} does not fit the column {:?}", layout.columns[*at].name));
+                let misfit = || format!("{value} does not fit the column {:?}", layout.columns[*at].name);
+                return Err(json::defect(value).unwrap_or_else(misfit));
             }
             Some(_) => {}
             None => push_missing(file, *at, column)?,

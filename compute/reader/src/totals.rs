@@ -103,6 +103,8 @@ fn is_label(text: &str) -> bool {
 pub struct Totals {
     /// The sum of each field.
     sums: Vec<f64>,
+    /// How many numbers each sum has.
+    counts: Vec<u64>,
     /// The numbers of the current row, each with its field.
     numbers: Vec<(usize, f64)>,
     rows: u64,
@@ -125,15 +127,13 @@ impl Totals {
 
     /// Ends a row. `is_labelled` is false if its first field is empty.
     pub fn end_row(&mut self, line: u64, label: &str, is_labelled: bool) {
-        let holds_sum = || {
-            self.numbers.iter().any(|(field, number)| {
-                let is_near = |sum: &f64| *sum != 0.0 && (number - sum).abs() <= sum.abs() * TOLERANCE;
-                self.sums.get(*field).is_some_and(is_near)
-            })
+        // A label such as `total cost` may name an ordinary row, which has the year of the row above it.
+        let is_year = |number: f64| {
+            (1900.0..2100.0).contains(&number) && !label.split_whitespace().next_back().is_some_and(is_label)
         };
-        let is_total = holds_sum() && names_total(label);
-        self.unlabelled =
-            (!is_labelled && !self.has_unlabelled && self.rows > 1 && holds_sum()).then_some(line);
+        let is_total = names_total(label) && self.holds_sum(is_year);
+        self.unlabelled = (!is_labelled && !self.has_unlabelled && self.rows > 1 && self.holds_sum(|_| true))
+            .then_some(line);
         self.has_unlabelled |= !is_labelled;
         if self.rows == 0 && names_total(label) {
             self.leading = Some(line);
@@ -146,7 +146,22 @@ impl Totals {
         for (field, number) in self.numbers.drain(..) {
             self.sums.resize(self.sums.len().max(field + 1), 0.0);
             self.sums[field] += number;
+            self.counts.resize(self.sums.len(), 0);
+            self.counts[field] += 1;
         }
+    }
+
+    /// Returns true if the current row holds the sum of those above it. A number that merely repeats the only
+    /// one above it is ignored if `may_repeat` says so, and other numbers of the row are not sums.
+    fn holds_sum(&self, may_repeat: impl Fn(f64) -> bool) -> bool {
+        let is_sum = |&(field, number): &(usize, f64)| {
+            let is_near = |sum: &f64| *sum != 0.0 && (number - sum).abs() <= sum.abs() * TOLERANCE;
+            self.sums.get(field).is_some_and(is_near)
+        };
+        let is_ignored = |&(field, number): &(usize, f64)| {
+            self.counts[field] == 1 && may_repeat(number) && !self.numbers.iter().all(is_sum)
+        };
+        self.numbers.iter().any(|number| is_sum(number) && !is_ignored(number))
     }
 
     /// Returns true if the first row holds the sum of at least two further ones, as in official statistics.

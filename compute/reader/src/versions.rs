@@ -9,8 +9,7 @@
 
 use serde::{Deserialize, Serialize};
 
-const VERSION_WORDS: [&str; 8] =
-    ["version", "ver", "release", "revision", "rev", "section", "chapter", "clause"];
+const VERSION_WORDS: [&str; 7] = ["version", "ver", "release", "revision", "section", "chapter", "clause"];
 const QUANTITY_WORDS: [&str; 8] = ["price", "amount", "cost", "total", "fee", "rate", "tax", "balance"];
 
 /// What a set of numbers says about being versions. By default they are none.

@@ -23,7 +23,7 @@ impl Random {
 
 const SEEDS: [(Format, &[u8]); 7] = [
     (Format::Csv, b"Title,,\n# x\n\n# a,b,c\n,,\n1.50,NaN,x,\n"),
-    (Format::Json, b"{\"a\":NaN,\"b\":[-Infinity],\"c\":\"\\ud83d\",\"d\":\"2026-01-05T10:00Z\"}\n"),
+    (Format::Json, b"{\"a\":NaN,\"b\":[-Infinity],\"c\":\"\\ud83d\\ude00\",\"d\":\"2026-01-05T10:00Z\"}\n"),
     (Format::Csv, b"id,name,at\n1,\"a\"\"b\",2026-01-05\n-2.50,\"c\nd\",2026-01-05T10:00:00.5+01:00\n"),
     (Format::Csv, b"sep=;\r\nid;name\r\n007;\"x;y\"\r\n1e5;true\r\n"),
     (Format::Json, b"{\"a\":1,\"b\":[1,{\"c\":null}]}\n{\"a\":\"\\u00e9\",\"b\":{\"d\":2.5}}\n"),
@@ -45,18 +45,18 @@ fn mutated(random: &mut Random, mut text: Vec<u8>) -> Vec<u8> {
     text
 }
 
-/// Returns all values as text, or `None` if a reader fails.
-fn read(layout: &Arc<Layout>, partitions: usize) -> Option<String> {
+/// Returns all values as text, or the error of a reader.
+fn read(layout: &Arc<Layout>, partitions: usize) -> Result<String, String> {
     let columns: Vec<usize> = (0..layout.columns.len()).collect();
     let mut text = String::new();
     for splits in splits(layout, partitions).unwrap() {
         for batch in Reader::new(layout.clone(), splits, &columns, 3) {
-            let batch = batch.ok()?;
+            let batch = batch.map_err(|error| error.to_string())?;
             (0..batch.num_rows())
                 .for_each(|row| text.push_str(&format!("{:?}\n", batch.slice(row, 1).columns())));
         }
     }
-    Some(text)
+    Ok(text)
 }
 
 #[test]
@@ -73,9 +73,10 @@ fn nothing_panics() {
                 continue;
             };
             let found = read(&Arc::new(layout), 1);
-            // Even a sample covers all of this small file, so every value fits. The exception is
-            // `Format::Text`, whose lines are not sampled.
-            assert!(found.is_some() || format == Format::Text, "{:?}", String::from_utf8_lossy(&text));
+            // Even a sample covers all of this small file, so every value fits. The exceptions are
+            // `Format::Text`, whose lines are not sampled, and strings that no column can hold.
+            let fits = found.err().is_none_or(|error| error.contains("has half a surrogate pair"));
+            assert!(fits || format == Format::Text, "{:?}", String::from_utf8_lossy(&text));
             readable += 1;
         }
     }

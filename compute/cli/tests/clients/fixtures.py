@@ -91,7 +91,7 @@ class Case(unittest.TestCase):
         self.variables = {}
 
     def environment(self):
-        return ENVIRONMENT | self.variables | {"TMPDIR": str(self.folder)}
+        return ENVIRONMENT | self.variables | {"TMPDIR": str(self.folder), "XDG_STATE_HOME": str(self.folder)}
 
     def compute(self, *words, text=""):
         return subprocess.run(

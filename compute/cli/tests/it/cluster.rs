@@ -60,7 +60,7 @@ pub fn wait_for_output(child: Child) -> Output {
 }
 
 /// A process that is killed when this value is dropped.
-pub struct Process(Child);
+pub struct Process(pub Child);
 
 impl Process {
     pub fn id(&self) -> u32 {
@@ -101,13 +101,23 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster. Executors have one processor each, so that a waiting task occupies a whole executor.
     pub fn start(program: PathBuf, executors: usize) -> Self {
+        Self::without_processes(program).with_processes(executors)
+    }
+
+    /// Starts a cluster that accepts job records which a test has written.
+    pub fn without_secret(program: PathBuf, executors: usize) -> Self {
         let mut cluster = Self::without_processes(program);
-        cluster.add_scheduler();
-        wait_until("a scheduler leads", || cluster.says("scheduler-0", "leads"));
+        cluster.variables.push(("QUORATE_COMPUTE_NO_SECRET", "true".into()));
+        cluster.with_processes(executors)
+    }
+
+    fn with_processes(mut self, executors: usize) -> Self {
+        self.add_scheduler();
+        wait_until("a scheduler leads", || self.says("scheduler-0", "leads"));
         for _ in 0..executors {
-            cluster.add_executor(&["--allow-commands"]);
+            self.add_executor(&["--allow-commands"]);
         }
-        cluster
+        self
     }
 
     /// Starts only the store.
@@ -133,6 +143,7 @@ impl Cluster {
     /// Sets the environment variables of a command, so that it reaches this store and no other.
     pub fn configure(&self, command: &mut Command) {
         command.env("ETCDCTL_ENDPOINTS", &self.url).env_remove("QUORATE_COMPUTE_SECRET_FILE");
+        command.env("XDG_STATE_HOME", self.folder.path());
         for (name, _) in std::env::vars_os() {
             if ["AWS_", "KAFKA_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
                 command.env_remove(name);

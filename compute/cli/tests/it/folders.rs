@@ -46,6 +46,9 @@ fn rows_are_neither_left_out_nor_read_twice() {
     std::os::unix::fs::symlink("../old", shell.path("d/old")).unwrap();
     shell.refused("d", SUM, "d/old is a link out of its folder");
     assert_eq!(shell.warned("d/*", SUM, "not read: d/latest"), "x\n3\n");
+    shell.write("broken/a.csv", "x\n1\n");
+    std::os::unix::fs::symlink("gone.csv", shell.path("broken/b.csv")).unwrap();
+    shell.refused("broken", SUM, "broken/b.csv is a broken link");
     shell.write("old/late/c.json", "{\"x\":4}");
     shell.refused("old", SUM, "files of several formats");
     assert_eq!(shell.warned("old format=csv", SUM, "not read: old/late/c.json"), "x\n2\n");

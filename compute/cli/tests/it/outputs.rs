@@ -109,3 +109,15 @@ fn a_copy_that_runs_again_for_a_late_value_writes_each_row_once() {
     );
     assert_eq!(shell.answer("out/*", "SELECT sum(v) AS v FROM t"), "v\n50000.5\n");
 }
+
+#[test]
+fn a_dataset_runs_no_statement_that_writes() {
+    let shell = Shell::new(&[]);
+    let cx = crate::data::with_partitions(1);
+    let copy = format!("COPY (SELECT 1 AS v) TO '{}'", shell.path("a.csv").display());
+    for statement in [&*copy, "CREATE TABLE u AS SELECT 1"] {
+        let error = cx.sql_as_text(statement).collect().unwrap_err().to_string();
+        assert!(error.contains("takes only a query"), "{error}");
+    }
+    assert!(!shell.path("a.csv").exists());
+}

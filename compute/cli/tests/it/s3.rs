@@ -203,6 +203,7 @@ fn an_output_is_hidden_until_the_end_and_replaces_nothing() {
 fn the_next_scheduler_completes_an_output() {
     for is_copied in [false, true] {
         let (mut cluster, bucket) = start();
+        cluster.variables.push(("QUORATE_COMPUTE_NO_SECRET", "true".into()));
         let mut expected = vec![("x/part-00000", "a\n"), ("x/part-00001", "b\n")];
         bucket.put("out/.x.partial/task-b", "b\n");
         bucket.put("out/.x.partial/task-b-again", "b\n");
@@ -318,8 +319,8 @@ fn errors_name_their_cause() {
 fn jobs_that_write_keys_leave_no_files() {
     let (mut cluster, bucket) = start();
     add_processes(&mut cluster, &[], 1);
-    for _ in 0..10 {
-        let job = ["sql", "SELECT 1, 2", "--output-keys", "/n/", "--partitions", "1"];
+    for round in 0..10 {
+        let job = ["sql", "SELECT 1, 2", "--output-keys", &format!("/{round}/"), "--partitions", "1"];
         cluster.printed(&[&job[..], &["--cluster", "--scratch", "s3://data/tmp"]].concat());
     }
     wait_until("nothing temporary is left", || bucket.names("tmp").is_empty());

@@ -1,7 +1,9 @@
 //! A cluster with a secret refuses clients that lack it.
 
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Stdio;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
 
 use ballista_core::client::BallistaClient;
 use ballista_core::serde::protobuf::PollWorkParams;
@@ -10,7 +12,7 @@ use ballista_core::serde::scheduler::PartitionId;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::cluster::{Cluster, Gate, wait_until};
+use crate::cluster::{Cluster, Gate, Process, wait_until};
 use crate::data::names;
 use crate::shell::Shell;
 
@@ -108,7 +110,8 @@ fn ask_as_stranger(cluster: &Cluster) -> [String; 2] {
 #[test]
 fn the_ports_answer_no_stranger() {
     // If the cluster has no secret, both requests reach their services, which reject them as invalid.
-    let [work, data] = ask_as_stranger(&start(None, 1));
+    let [work, data] =
+        ask_as_stranger(&Cluster::without_secret(env!("CARGO_BIN_EXE_quorate-compute").into(), 1));
     assert!(work.contains("metadata") && data.contains("No such file"), "{work}\n{data}");
     let files = files();
     let mut cluster = start(Some(path(&files, "ours")), 1);
@@ -124,6 +127,52 @@ fn the_ports_answer_no_stranger() {
         cluster.store(&["get", "--prefix", "/compute/executors/", "--keys-only"]).split_whitespace().count(),
         1
     );
+}
+
+#[test]
+fn by_default_a_cluster_serves_only_its_own_user() {
+    let files = files();
+    let mut cluster = start(None, 1);
+    let [work, data] = ask_as_stranger(&cluster);
+    assert!(!work.contains("metadata") && !data.contains("No such file"), "{work}\n{data}");
+    let job = ["sql", "SELECT 1", "--cluster"];
+    assert_eq!(cluster.printed(&job), "1\n");
+    cluster.variables.push(("XDG_STATE_HOME", path(&files, "stranger")));
+    for flags in [&[][..], &["--no-secret"]] {
+        assert!(
+            cluster.error(&[&job[..], flags].concat()).contains("only jobs of clients that have its secret")
+        );
+    }
+    let file = files.path("stranger/quorate/compute-secret").metadata().unwrap();
+    assert_eq!(file.permissions().mode() & 0o777, 0o600);
+}
+
+#[test]
+fn a_server_without_logins_answers_only_its_own_user() {
+    const NOBODY: u32 = 65534;
+    let curl = |user: Option<u32>, arguments: &[&str]| {
+        let mut command = Command::new("/usr/bin/curl");
+        command.args(["--disable", "--noproxy", "*", "--silent"]).args(arguments).current_dir("/");
+        if let Some(user) = user {
+            command.uid(user);
+        }
+        command.output().map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
+    };
+    if curl(Some(NOBODY), &["--version"]).is_err() {
+        return crate::skip::skip("only root can run curl as another user");
+    }
+    let mut server = Command::new(env!("CARGO_BIN_EXE_quorate-compute"));
+    let mut server = server.args(["serve", "--port", "0"]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut output = BufReader::new(server.stdout.take().unwrap());
+    let _server = Process(server);
+    let mut line = String::new();
+    output.read_line(&mut line).unwrap();
+    let address = line.trim_end().split_once("grpc://").unwrap().1;
+    let url = format!("http://{address}/arrow.flight.protocol.FlightService/ListActions");
+    let call = ["--http2-prior-knowledge", "--head", "--header", "content-type: application/grpc", &url];
+    let [own, other] = [None, Some(NOBODY)].map(|user| curl(user, &call).unwrap());
+    assert!(own.contains("grpc-status") && !own.contains("--users-file"), "{own}");
+    assert!(other.contains("grpc-status: 7") && other.contains("--users-file"), "{other}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, Gate, stages, wait_until};
+use crate::cluster::{Cluster, Gate, stages, wait_for_output, wait_until};
 use crate::data::{below, folder, names};
 
 fn program() -> PathBuf {
@@ -177,7 +177,7 @@ fn cancelling_a_job_kills_its_commands() {
 /// of the files yet, and in the other case only the first.
 #[test]
 fn the_next_scheduler_completes_an_output() {
-    let cluster = Cluster::start(program(), 1);
+    let cluster = Cluster::without_secret(program(), 1);
     let folder = folder(&[("in", b"x\n" as &[u8])]);
     cluster.printed(&["run", "word-count", &below(&folder, "in"), "--cluster"]);
     let stored = cluster.store(&["get", "/compute/jobs/word-count-1", "--print-value-only"]);
@@ -241,6 +241,45 @@ fn keys_are_read_at_one_revision_and_written() {
     cluster.store(&["compact", "2"]);
     let error = cluster.error(&["sql", "SELECT key FROM t", "--table", "t=keys@1:/in/", "--cluster"]);
     assert!(error.contains("required revision has been compacted"), "{error}");
+}
+
+#[test]
+fn a_result_is_not_mixed_with_keys_that_appear_while_its_job_runs() {
+    let cluster = Cluster::start(program(), 1);
+    let folder = folder(&[("in", b"a\t1\n" as &[u8])]);
+    let input = below(&folder, "in");
+    for place in [&[][..], &["--cluster"]] {
+        let gate = Gate::new();
+        let map = gate.command(0);
+        let job =
+            ["mapreduce", "--input", &input, "--map", &map, "--reduce", "cat", "--output-keys", "/out/"];
+        let client = cluster.command(&job).args(place).stderr(Stdio::piped()).spawn().unwrap();
+        wait_until("the job runs", || gate.has(1, 0));
+        cluster.store(&["put", "/out/b", "2"]);
+        gate.open();
+        let errors = String::from_utf8(wait_for_output(client).stderr).unwrap();
+        assert!(errors.contains("/out/ has keys already"), "{errors}");
+        assert_eq!(cluster.store(&["get", "--prefix", "/out/"]), "/out/b\n2\n");
+        cluster.store(&["del", "/out/b"]);
+    }
+}
+
+/// Simulates a scheduler that died after it had written the first keys of a result.
+#[test]
+fn the_next_scheduler_completes_the_keys_of_a_job() {
+    let mut cluster = Cluster::without_secret(program(), 1);
+    let folder = folder(&[("task", b"a\t1\nb\t2\n" as &[u8])]);
+    cluster.printed(&["sql", "SELECT 'a', 1", "--cluster", "--output-keys", "/out/"]);
+    let key = "/compute/jobs/sql-1";
+    let mut record: Value =
+        serde_json::from_str(&cluster.store(&["get", key, "--print-value-only"])).unwrap();
+    let files = json!({ "folder": folder.path(), "parts": [[0, "task", 2]], "counters": {}, "lineage": "" });
+    record["state"] = json!({ "committing": files });
+    cluster.schedulers.clear();
+    cluster.store(&["put", key, &record.to_string()]);
+    cluster.add_scheduler();
+    wait_until("the job is done", || cluster.printed(&["jobs"]).contains("sql-1\tdone: 2 records"));
+    assert_eq!(cluster.store(&["get", "--prefix", "/out/"]), "/out/a\n1\n/out/b\n2\n");
 }
 
 #[test]

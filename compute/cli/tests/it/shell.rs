@@ -38,6 +38,7 @@ impl Shell {
 
     pub fn run(&self, arguments: &[&str]) -> Said {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-compute"));
+        command.env("XDG_STATE_HOME", self.path(".state"));
         let result = command.args(arguments).current_dir(self.0.path()).output().unwrap();
         let (output, errors) =
             (String::from_utf8(result.stdout).unwrap(), String::from_utf8(result.stderr).unwrap());

@@ -67,3 +67,21 @@ fn a_total_in_json_is_named() {
     }
     Shell::new(&[("a.json", &(row("\"BP\"", 20) + &row("\"Total\"", 25)))]).answer("a.json", SUM);
 }
+
+#[test]
+fn the_year_of_the_first_row_makes_the_second_no_total() {
+    let shell = Shell::new(&[("a.csv", "year,item,amount\n2026,revenue,10\n2026,total cost,7\n")]);
+    assert_eq!(shell.answer("a.csv", SUM), "s\n17\n");
+    for rows in ["2026,North,2000\n2026,Total North,2000\n", "1,North,2000\n2,Total,2000\n"] {
+        shell.write("a.csv", format!("year,item,amount\n{rows}"));
+        shell.refused("a.csv", SUM, "holds the sum of other rows");
+    }
+}
+
+#[test]
+fn a_value_that_recurs_in_a_sparse_column_is_no_total() {
+    let shell = Shell::new(&[("a.csv", "item,amount,fee\na,1,\nb,2,5\n,7,5\n")]);
+    assert_eq!(shell.answer("a.csv", SUM), "s\n10\n");
+    shell.write("a.csv", "item,amount\na,\nb,5\n,5\n");
+    shell.refused("a.csv", SUM, "line 4 holds the sum");
+}

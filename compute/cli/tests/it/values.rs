@@ -142,7 +142,13 @@ fn conversions_of_decimals_hide_no_loss() {
     shell.refused("a.csv", "SELECT avg(1 / p) FROM t", "Divide by zero");
     let guarded = "SELECT sum(CASE WHEN p <> 0 THEN 3 / p END) AS s FROM t";
     assert_eq!(shell.answer("a.csv", guarded), "s\n2.0\n");
-    shell.refused("a.csv", "SELECT x FROM t UNION ALL SELECT p FROM t", "1e-20 would lose its digits");
+    let united = "SELECT x / 3 AS x FROM t UNION SELECT p FROM t UNION ALL SELECT p + 1 FROM t WHERE p > 0";
+    assert_eq!(
+        shell.answer("a.csv", &format!("SELECT x FROM ({united}) WHERE x > 0 ORDER BY x")),
+        "x\n3.3333333333333333e-21\n1.1666666666666667\n1.5\n2.5\n"
+    );
+    shell.refused("a.csv", "SELECT coalesce(x, p) FROM t", "1e-20 would lose its digits");
+    shell.refused("a.csv", "SELECT coalesce(x / 3, p) FROM t WHERE x > 1", "would lose its digits");
     let casts = "SELECT TRY_CAST(1.005 AS DECIMAL(10, 2)) AS a, TRY_CAST(1e20 AS DECIMAL(10, 2)) AS b";
     assert_eq!(shell.answer("", casts), "a,b\n1.01,\n");
 }
@@ -256,6 +262,33 @@ fn codes_and_ids_are_ordered_and_joined_without_an_option() {
 }
 
 #[test]
+fn a_revenue_is_no_version() {
+    let shell = Shell::new(&[("a.csv", "rev\n12.5\n13.75\n")]);
+    assert_eq!(shell.answer("a.csv", "SELECT sum(rev) AS s FROM t"), "s\n26.25\n");
+}
+
+#[test]
+fn a_copy_of_a_table_is_checked_as_its_files_are() {
+    let shell = Shell::new(&[("a.csv", "id,price\n1,9.5\n2,100\n3,20\n4,NA\n")]);
+    let copy = "CREATE TABLE u AS SELECT id, price AS p FROM t";
+    for rest in [
+        "SELECT max(p) FROM u",
+        "SELECT * INTO v FROM u; SELECT id FROM v ORDER BY p",
+        "CREATE TABLE IF NOT EXISTS u AS SELECT 'a' AS p; SELECT max(p) FROM u",
+    ] {
+        shell.refused("a.csv", &format!("{copy}; {rest}"), "would be ordered and compared as text");
+    }
+    assert_eq!(
+        shell.answer("a.csv type.price=text", &format!("{copy}; SELECT min(p) AS m FROM u")),
+        "m\n100\n"
+    );
+    let changes =
+        "INSERT INTO u VALUES (5, '1'); DELETE FROM u WHERE id = 1; UPDATE u SET id = 0 WHERE id = 2";
+    let answer = shell.answer("a.csv", &format!("{copy}; {changes}; SELECT sum(id) AS s FROM u"));
+    assert!(answer.ends_with("s\n12\n"), "{answer}");
+}
+
+#[test]
 fn versions_are_not_fractions() {
     let late = "1.10,some text to fill the sample\n".repeat(40_000) + "1.1,\n";
     for (name, rows) in
@@ -337,7 +370,14 @@ fn json_that_is_cut() {
         ("short.json", "[{\"id\":1},{\"id\":2}"),
         ("long.json", &long),
     ]);
-    assert_eq!(shell.answer("emoji.json", ALL), "id,s\n1,ok 😀\n2,cut \u{fffd}\n");
+    shell.refused("emoji.json", ALL, "has half a surrogate pair");
+    assert_eq!(shell.answer("emoji.json", "SELECT id FROM t"), "id\n1\n2\n");
+    for value in [r#""\ude00""#, r#"["\ud83d \ude00"]"#, r#"{"a":"\ud83d\n"}"#] {
+        shell.write("half.json", format!("{{\"s\":{value}}}\n"));
+        shell.refused("half.json", ALL, "has half a surrogate pair");
+    }
+    shell.write("whole.json", r#"{"s":"\ud83d\ude00 \\ud83d \ufffd"}"#);
+    assert_eq!(shell.answer("whole.json", ALL), "s\n😀 \\ud83d \u{fffd}\n");
     for file in ["short.json", "long.json"] {
         shell.refused(file, "SELECT count(*) FROM t", "the file ends within an array");
     }

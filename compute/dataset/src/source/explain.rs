@@ -6,7 +6,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{Expr, visit_expressions_mut};
-use quorate_reader::{ColumnLayout, remedy, why_type};
+use quorate_reader::{ColumnLayout, wrong_argument};
 
 use crate::error::unreadable;
 use crate::source::files::FileTable;
@@ -77,7 +77,16 @@ pub fn explain(
     let takes_text =
         signatures.is_none_or(|it| it.contains("Utf8") || it.contains("String") || it.contains("str:"));
     match refusing_function(&error) {
-        Some(function) => unreadable(wrong_argument(statement, columns, &function, takes_text)),
+        Some(function) => {
+            let arguments = arguments(statement, &function);
+            unreadable(wrong_argument(
+                &arguments,
+                |it| mentions(statement, it),
+                columns,
+                &function,
+                takes_text,
+            ))
+        }
         None => error,
     }
 }
@@ -111,40 +120,4 @@ fn arguments(statement: &Statement, function: &str) -> Vec<String> {
         }
     });
     arguments
-}
-
-/// Returns the error message for a function that rejects its argument's type. If the argument is a column
-/// whose type was inferred, the message quotes the value that caused this inference.
-fn wrong_argument(
-    statement: &Statement,
-    columns: Vec<ColumnLayout>,
-    function: &str,
-    takes_text: bool,
-) -> String {
-    let arguments = arguments(statement, function);
-    let inferred = columns.into_iter().filter(|column| column.witness.is_some());
-    let (texts, typed): (Vec<_>, Vec<_>) = inferred.partition(|column| column.seen.data_type().is_string());
-    let is_argument = |column: &&ColumnLayout| arguments.contains(&column.name.to_lowercase());
-    if let Some(column) =
-        typed.iter().find(is_argument).filter(|_| takes_text || !texts.iter().any(|it| is_argument(&it)))
-    {
-        let name = &column.name;
-        let type_name = column.seen.type_name();
-        return format!(
-            "{function} does not take {type_name}: {}. The option type.{name}=text reads it as text, and CAST converts it",
-            why_type(column)
-        );
-    }
-    let mut meant: Vec<&ColumnLayout> = texts.iter().filter(is_argument).collect();
-    if meant.is_empty() {
-        // No argument has the name of a text column, but a subquery may have renamed one. Fall back to the
-        // text columns that hold mostly numbers and are mentioned anywhere in the statement.
-        meant = texts
-            .iter()
-            .filter(|column| column.has_numbers_as_text && mentions(statement, &column.name))
-            .collect();
-    }
-    let Some(first) = meant.first() else { return format!("{function} does not take values of this type") };
-    let causes: Vec<String> = meant.iter().map(|column| why_type(column)).collect();
-    format!("{function} does not take text: {}. {}", causes.join("; "), remedy(first))
 }

@@ -13,10 +13,11 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, LogicalPlan, Operator, cast};
 use datafusion::optimizer::AnalyzerRule;
-use quorate_reader::{ColumnLayout, Spellings, TimeForm, remedy, why_type};
+use quorate_reader::{ColumnLayout, TimeForm, Use, check_use, remedy, why_type};
 
 use crate::error::unreadable;
 use crate::source::explain::inferred_columns;
+use crate::source::memory_table::MemoryTable;
 
 /// The SQL functions whose result depends on the sort order of their arguments.
 const ORDERING: [&str; 4] = ["min", "max", "least", "greatest"];
@@ -27,18 +28,6 @@ const PASSING: [&str; 9] =
 
 #[derive(Debug)]
 pub struct OrderedText;
-
-/// What a query does with some operands.
-#[derive(Clone, Copy, PartialEq)]
-enum Use {
-    Order,
-    /// Tests them for equality with each other.
-    Match,
-    /// Tests one for equality with literals, as in `x <> 'NA'`. There the user means to compare text.
-    Select,
-    /// Puts one beside a string such as '2026-12-31'.
-    Date,
-}
 
 /// Returns true if CAST takes `text` for a date.
 pub fn is_iso_date(text: &str) -> bool {
@@ -120,43 +109,8 @@ fn check_subquery(outer: &LogicalPlan, expression: &Expr) -> Result<()> {
     query.subquery.apply(of_node).map(drop)
 }
 
-/// Fails if this use of the columns would give another answer than the same use of their numbers or times.
 fn check(how: Use, columns: Vec<ColumnLayout>) -> Result<()> {
-    for column @ ColumnLayout { name, spellings: Spellings { has_numbers, has_dates }, .. } in &columns {
-        if column.has_dates_as_text && how != Use::Select {
-            return Err(unreadable(format!(
-                "the query uses the dates in {name} as text, and also orders or compares them. The option \
-                 type.{name}=date, with dates=day-first or month-first, makes them dates whose text is like \
-                 2026-12-31. Or use to_date({name}, FORMAT) with a FORMAT such as '%d.%m.%Y'"
-            )));
-        }
-        let is_wrong = match how {
-            Use::Order => true,
-            Use::Match => *has_dates || *has_numbers && !column.has_versions(),
-            Use::Date => *has_dates,
-            Use::Select => false,
-        };
-        if is_wrong && column.has_numbers_as_text {
-            let as_text = match name.contains('.') {
-                true => "… || ''".to_owned(),
-                false => format!("The option type.{name}=text"),
-            };
-            return Err(unreadable(format!(
-                "{}, so it would be ordered and compared as text. {}. {as_text} compares it as text",
-                why_type(column),
-                remedy(column)
-            )));
-        }
-    }
-    let mut times = columns.iter().filter(|column| column.time_form().is_some());
-    match times.next().and_then(|first| Some((first, times.find(|it| it.time_form() != first.time_form())?)))
-    {
-        Some((first, other)) => Err(unreadable(format!(
-            "the times in {} and {} are written in different ways: compare them with CAST(… AS TIMESTAMP)",
-            first.name, other.name
-        ))),
-        None => Ok(()),
-    }
+    check_use(how, &columns).map_err(unreadable)
 }
 
 /// Fails if versions are compared as numbers, as DataFusion does for `version = 1.10`. It also fails for
@@ -285,10 +239,13 @@ fn of_inputs(node: &LogicalPlan, column: &Column) -> Vec<ColumnLayout> {
 }
 
 /// Traces output column `at` of `node` back to the file columns that it comes from.
-fn of_output(node: &LogicalPlan, at: usize) -> Vec<ColumnLayout> {
+pub fn of_output(node: &LogicalPlan, at: usize) -> Vec<ColumnLayout> {
     match node {
         LogicalPlan::TableScan(scan) => {
             let Ok(table) = source_as_provider(&scan.source) else { return vec![] };
+            if let Some(table) = table.downcast_ref::<MemoryTable>() {
+                return table.sources.get(node.schema().field(at).name()).cloned().unwrap_or_default();
+            }
             inferred_columns(&*table)
                 .into_iter()
                 .filter(|column| column.name == *node.schema().field(at).name())

@@ -14,7 +14,7 @@ use datafusion::common::TableReference;
 use datafusion::dataframe::DataFrame;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SessionState, SessionStateBuilder};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{CreateMemoryTable, DdlStatement, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use datafusion::prelude::SessionContext;
@@ -22,12 +22,15 @@ use datafusion::sql::parser::{CopyToSource, Statement};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, visit_expressions_mut};
 use quorate_reader::ColumnLayout;
 
+use crate::decimals::unite_as_doubles;
 use crate::source::explain::{
     explain, inferred_columns, is_unknown_name, mentions, refusing_function, unsampled_field,
 };
 use crate::source::files::{FileTable, is_empty};
 use crate::source::inputs::Inputs;
 use crate::source::literals::keep_digits;
+use crate::source::memory_table::MemoryTable;
+use crate::source::ordering::of_output;
 use crate::source::set_operations::count_duplicates;
 use crate::source::subqueries::correct_subqueries;
 use crate::source::topic::TopicTable;
@@ -35,8 +38,23 @@ use crate::source::{copy, dates, statement};
 
 /// Plans a query. A statement that changes something is also run.
 pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
-    let (plan, allowed) = logical_plan(session, query).await?;
-    copy::execute(session, plan, allowed).await
+    match logical_plan(session, query).await? {
+        (LogicalPlan::Ddl(DdlStatement::CreateMemoryTable(table)), _) => create_table(session, table).await,
+        (plan, allowed) => copy::execute(session, plan, allowed).await,
+    }
+}
+
+async fn create_table(session: &SessionContext, statement: CreateMemoryTable) -> Result<DataFrame> {
+    let name = statement.name.clone();
+    let fields = statement.input.schema().fields().iter().enumerate();
+    let sources = fields.map(|(at, it)| (it.name().clone(), of_output(&statement.input, at))).collect();
+    let is_kept = statement.if_not_exists && session.table_exist(name.clone())?;
+    let plan = LogicalPlan::Ddl(DdlStatement::CreateMemoryTable(statement));
+    let answer = session.execute_logical_plan(plan).await?;
+    if !is_kept && let Some(rows) = session.deregister_table(name.clone())? {
+        session.register_table(name, Arc::new(MemoryTable { rows, sources }))?;
+    }
+    Ok(answer)
 }
 
 /// Plans a statement, and runs nothing.
@@ -52,7 +70,8 @@ pub async fn logical_plan(session: &SessionContext, query: &str) -> Result<(Logi
 /// Plans a statement, and checks the arguments of its functions. DataFusion would check those outside the
 /// select list only later, when the statement can no longer be explained or planned again.
 async fn typed_plan(state: &SessionState, statement: Statement) -> Result<LogicalPlan> {
-    let plan = count_duplicates(statement::for_client(state, state.statement_to_plan(statement).await?)?)?;
+    let plan = statement::for_client(state, state.statement_to_plan(statement).await?)?;
+    let plan = count_duplicates(unite_as_doubles(plan)?)?;
     let corrected = correct_subqueries(plan.clone())?;
     // A correction may drop placeholders, whose types a client asks for.
     let plan = if statement::is_only_prepared(state) { plan } else { corrected };

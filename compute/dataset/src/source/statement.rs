@@ -131,12 +131,16 @@ pub fn is_only_prepared(state: &SessionState) -> bool {
     state.config().get_extension::<Client>().is_some_and(|client| client.parameters.is_none())
 }
 
+pub fn check_only_reads(plan: &LogicalPlan, refusal: &str) -> Result<()> {
+    let options = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
+    options.verify_plan(plan).map_err(|_| unreadable(refusal))
+}
+
 /// Checks the plan of a client's statement, and fills in its parameters. Other plans stay as they are.
 pub fn for_client(state: &SessionState, plan: LogicalPlan) -> Result<LogicalPlan> {
     let Some(client) = state.config().get_extension::<Client>() else { return Ok(plan) };
     // A query can write, too: `SELECT … INTO`, and `WITH … INSERT`.
-    let options = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
-    options.verify_plan(&plan).map_err(|_| unreadable(READ_ONLY))?;
+    check_only_reads(&plan, READ_ONLY)?;
     let Some(parameters) = &client.parameters else { return Ok(plan) };
     match (plan.get_parameter_names()?.len(), parameters.len()) {
         (0, 0) => Ok(plan),

@@ -25,8 +25,13 @@ use crate::plan::{Plan, columns};
 use crate::row::Text;
 use crate::source::files::typed;
 use crate::source::query;
+use crate::source::statement::check_only_reads;
 use crate::stage::Input;
 use crate::step::Flow;
+
+/// A dataset is planned for each action, and also to explain it, so its statement must change nothing.
+const NO_QUERY: &str = "a job or a dataset takes only a query: run a statement such as COPY or INSERT with \
+                        `sql` without --cluster and --output, or with Context::answer";
 
 /// A DataFusion table as a source, converted to records.
 pub struct Rows {
@@ -50,7 +55,9 @@ impl Table {
                 let closed = || DataFusionError::Plan("the context of the query is gone".into());
                 let state = session.upgrade().ok_or_else(closed)?.read().clone();
                 let session = SessionContext::from(state);
-                select(query::plan(&session, query).await?)?.create_physical_plan().await
+                let (plan, _) = query::logical_plan(&session, query).await?;
+                check_only_reads(&plan, NO_QUERY)?;
+                select(session.execute_logical_plan(plan).await?)?.create_physical_plan().await
             }
         }
     }
