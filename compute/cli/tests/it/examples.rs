@@ -10,6 +10,7 @@ pub fn compute(arguments: &[&str]) -> Output {
         .arg(arguments[0])
         .args(["--partitions", "3"])
         .args(&arguments[1..])
+        .env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"))
         .output()
         .unwrap()
 }
