@@ -261,7 +261,7 @@ mod long {
             await_placement(&store.cluster, |all| {
                 BTreeSet::from_iter(all.iter().map(|at| zones[*at])).len() == 3
             });
-            await_finding(&store.cluster, 0, "`quorate replicas 5`");
+            await_finding(&store.cluster, 0, "survives the loss of 2 members");
             await_finding(&store.cluster, 0, "survives the loss of any one zone");
             (0..9).filter(|at| zones[*at] == lost).for_each(|at| store.cluster.kill(at));
             let at = lost + 1;
