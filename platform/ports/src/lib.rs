@@ -1,7 +1,7 @@
 //! Ports for any protocol: binding, sockets, TLS handshakes and draining.
 //!
 //! This crate knows nothing of the member that listens. `quorate_node::ports` accepts the connections of a
-//! [`Port`], admits them, and passes them to a [`Frontend`].
+//! [`Port`], admits them, and passes them to a [`Frontend`]. [`peer_stream`] has the connections of peers.
 #![forbid(unsafe_code)]
 
 mod bind;
