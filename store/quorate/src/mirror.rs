@@ -57,8 +57,9 @@ pub(crate) struct Mirror {
     /// work only once, and `,registry=NAME` names the registry for containerd, if it is not the URL's host
     #[arg(long, group = "ports", value_name = "[ADDRESS:]PORT=URL")]
     origin: Vec<OriginPort>,
-    /// Serve PUT and GET by name on this port, for ccache, sccache, Bazel and Gradle. Every client of the
-    /// port can read and replace all values. It is on 127.0.0.1 unless an address is given
+    /// Serve PUT and GET by name on this port, for ccache, sccache, Bazel and Gradle. This is a cache: it may
+    /// lose a value, or return an earlier one of that name. Any client of the port can read and replace all
+    /// values. It is on 127.0.0.1, for all users of this machine, unless an address is given
     #[arg(long, group = "ports", value_name = "[ADDRESS:]PORT[,read-only]")]
     store: Option<StorePort>,
     /// Some machines of the ring, separated by commas. The list may include this one, and a name may have

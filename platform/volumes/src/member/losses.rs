@@ -61,7 +61,7 @@ impl Volumes {
     /// other than the members in `given_up`.
     ///
     /// # Errors
-    /// Fails with [`Error::IndexDamaged`] rather than return a blob that may be intact.
+    /// Fails rather than return a blob that may be intact.
     pub async fn unreadable(
         &self,
         owner: u32,
@@ -122,7 +122,12 @@ impl Volumes {
             }
         }
         if !blocks.is_empty() && !core::mem::replace(is_refreshed, true) {
-            self.refresh_directory().await;
+            // An old directory may lack the volume that has the fragments. Only the plan of a recovery, which
+            // may have no majority, must do with it.
+            match given_up {
+                [] => self.host.confirm_directory().await?,
+                _ => _ = self.refresh_directory().await,
+            }
         }
         for block in self.without_stripe(blocks, None).await {
             if unreadable.contains(&block.blob()) {

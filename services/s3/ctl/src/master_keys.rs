@@ -26,6 +26,8 @@ pub(super) enum Action {
         file: PathBuf,
     },
     /// Show which keys are needed, and which members have them
+    ///
+    /// This covers the cluster's buckets. Backups from before a rotation also need the older keys.
     Status,
     /// Switch all buckets to the first key in the members' files
     ///

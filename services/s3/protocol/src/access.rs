@@ -21,7 +21,7 @@
 //!
 //! Keys and rules are [cached](crate::cache). A request that may withdraw a right is answered only once all
 //! members' caches have expired. A client can make a transfer last for days, so an upload is judged again
-//! when its body has arrived, and a download before each piece.
+//! when its body has arrived, a copy when its bytes are stored, and a download before each piece.
 
 pub mod acl;
 mod circumstances;

@@ -8,7 +8,7 @@
 //!    sees its own changes at once.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 
@@ -21,10 +21,25 @@ pub async fn await_expiry() {
 
 const MAX_ENTRIES: usize = 4096;
 
+/// A reading of two clocks. The monotonic one stands still while the machine is suspended, and the other can
+/// be set back, so a value expires by whichever has advanced more.
+#[derive(Clone, Copy)]
+struct Moment(Instant, SystemTime);
+
+impl Moment {
+    fn now() -> Moment {
+        Moment(Instant::now(), SystemTime::now())
+    }
+
+    fn is_fresh_at(self, now: Moment) -> bool {
+        now.0 < self.0 + LIFETIME && now.1 < self.1 + LIFETIME
+    }
+}
+
 pub struct Cache<T>(Mutex<State<T>>);
 
 struct State<T> {
-    entries: HashMap<String, (Instant, T)>,
+    entries: HashMap<String, (Moment, T)>,
     /// Counts the calls of `forget`. A value is not cached if this count changed while the value was being
     /// read.
     generation: u64,
@@ -43,7 +58,7 @@ impl<T: Clone> Cache<T> {
     where
         F: Future<Output = Result<T, E>>,
     {
-        let now = Instant::now();
+        let now = Moment::now();
         match self.find(name, now) {
             Ok(value) => Ok(value),
             Err(generation) => {
@@ -63,13 +78,13 @@ impl<T: Clone> Cache<T> {
 
     /// Returns the cached value. On a miss, returns the current generation, which counts the calls of
     /// `forget`.
-    fn find(&self, name: &str, now: Instant) -> Result<T, u64> {
+    fn find(&self, name: &str, now: Moment) -> Result<T, u64> {
         let state = self.0.lock();
-        let entry = state.entries.get(name).filter(|(read_at, _)| now < *read_at + LIFETIME);
+        let entry = state.entries.get(name).filter(|(read_at, _)| read_at.is_fresh_at(now));
         entry.map(|(_, value)| value.clone()).ok_or(state.generation)
     }
 
-    fn keep(&self, name: &str, value: T, read_at: Instant, generation: u64) {
+    fn keep(&self, name: &str, value: T, read_at: Moment, generation: u64) {
         let mut state = self.0.lock();
         if state.entries.len() >= MAX_ENTRIES {
             state.entries.clear();
@@ -86,15 +101,16 @@ mod tests {
 
     #[test]
     fn a_value_is_served_for_its_lifetime() {
-        let (cache, now) = (Cache::default(), Instant::now());
+        let (cache, now) = (Cache::default(), Moment::now());
         cache.keep("a", 1, now, 0);
-        assert_eq!(cache.find("a", now + LIFETIME / 2), Ok(1));
-        assert_eq!(cache.find("a", now + LIFETIME), Err(0));
+        assert_eq!(cache.find("a", Moment(now.0 + LIFETIME / 2, now.1 + LIFETIME / 2)), Ok(1));
+        assert_eq!(cache.find("a", Moment(now.0 + LIFETIME, now.1)), Err(0), "the clock was set back");
+        assert_eq!(cache.find("a", Moment(now.0, now.1 + LIFETIME)), Err(0), "the machine was suspended");
     }
 
     #[test]
     fn a_read_that_began_before_a_change_is_not_kept() {
-        let (cache, now) = (Cache::default(), Instant::now());
+        let (cache, now) = (Cache::default(), Moment::now());
         let generation = cache.find("a", now).unwrap_err();
         cache.forget("a");
         cache.keep("a", 1, now, generation);
@@ -104,7 +120,7 @@ mod tests {
     #[test]
     fn it_is_bounded() {
         let cache = Cache::default();
-        (0..2 * MAX_ENTRIES).for_each(|number| cache.keep(&number.to_string(), (), Instant::now(), 0));
+        (0..2 * MAX_ENTRIES).for_each(|number| cache.keep(&number.to_string(), (), Moment::now(), 0));
         assert!(cache.0.lock().entries.len() <= MAX_ENTRIES);
     }
 }

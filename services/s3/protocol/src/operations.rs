@@ -12,6 +12,7 @@
 //! | `multipart` | uploads in parts |
 //! | `rename`, `transaction` | renames and transactions, which S3's ordinary buckets lack |
 //! | `checked` | runs a delete or a rename only if the state that permitted it is unchanged |
+//! | `permit` | judges a download or a copy again while it runs |
 //! | `documents`, `answer` | XML in requests, and in answers |
 //! | `source`, `keep_alive` | the source of a copy or a rename; the answer to a long copy |
 
@@ -32,6 +33,7 @@ mod lifecycle;
 mod listing;
 mod lock;
 mod multipart;
+mod permit;
 mod policy;
 mod read;
 mod rename;

@@ -3,10 +3,12 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use quorate_harness::proxy::Proxies;
 use quorate_harness::s3::{Client, Request};
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use super::store::{BLOCK_BYTES, BUCKET, Store, content};
+use crate::http::{Exchange, post};
 
 /// Lets everybody read and write, under a further condition.
 fn allow_everybody(store: &Store, condition: &str) {
@@ -15,6 +17,16 @@ fn allow_everybody(store: &Store, condition: &str) {
             "Resource": "arn:aws:s3:::bucket/*"{condition}}}]}}"#
     );
     let put = Request::new("PUT", "/bucket").query("policy", "").body(policy.as_bytes());
+    store.roaming(0).retry(|client| client.send(&put));
+}
+
+/// Lets everybody do these actions on the objects of a bucket. The second member is asked first.
+fn allow_only(store: &Store, bucket: &str, actions: &[&str]) {
+    let statement = serde_json::json!({
+        "Effect": "Allow", "Principal": "*", "Action": actions, "Resource": format!("arn:aws:s3:::{bucket}/*")
+    });
+    let policy = serde_json::json!({ "Statement": [statement] }).to_string();
+    let put = Request::new("PUT", &format!("/{bucket}")).query("policy", "").body(policy.as_bytes());
     store.roaming(0).retry(|client| client.send(&put));
 }
 
@@ -87,6 +99,86 @@ fn an_upload_fails_if_its_right_is_withdrawn_before_its_body_has_arrived() {
 }
 
 #[test]
+fn an_upload_publishes_nothing_after_that_right_is_withdrawn() {
+    let store = alone();
+    let port = store.cluster.s3_port(0);
+    let mut owner = store.cluster.s3(0);
+    owner.send(&Request::new("DELETE", "/bucket").query("ownershipControls", "")).expect("ACLs are enabled");
+    allow_only(&store, BUCKET, &["s3:PutObject", "s3:PutObjectAcl"]);
+    let headers = "x-amz-acl: public-read\r\ncontent-length: 4\r\nexpect: 100-continue\r\n";
+    let mut upload = begin(port, "PUT /bucket/k", headers);
+    assert_eq!(status(&upload), 100);
+    let create = Request::new("POST", "/bucket/k").query("uploads", "").header("x-amz-acl", "public-read");
+    let id = owner.send(&create).expect("begun").element("UploadId").expect("an id");
+    let part = Request::new("PUT", "/bucket/k").query("partNumber", "1").query("uploadId", &id);
+    let etag = owner.send(&part.body(b"late")).expect("a part").etag().to_owned();
+
+    allow_only(&store, BUCKET, &["s3:PutObject"]);
+    upload.write_all(b"late").expect("sent");
+    let parts = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
+    let parts = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+    let length = format!("content-length: {}\r\n", parts.len());
+    let mut completion = begin(port, &format!("POST /bucket/k?uploadId={id}"), &length);
+    completion.write_all(parts.as_bytes()).expect("sent");
+    assert_eq!([status(&upload), status(&completion)], [403; 2]);
+}
+
+#[test]
+fn an_upload_of_the_console_fails_if_its_user_loses_the_role_root() {
+    let store = alone();
+    let run = |line: &str| store.cluster.ok(0, &Vec::from_iter(line.split(' ')));
+    for user in ["root", "ann"] {
+        run(&format!("user add {user}:secret"));
+        run(&format!("user grant-role {user} root"));
+    }
+    run("auth enable");
+    let endpoint = store.cluster.endpoint(0);
+    let login = post(&endpoint, "/v3/auth/authenticate", r#"{"name":"ann","password":"secret"}"#).body;
+    let login: serde_json::Value = serde_json::from_str(&login).expect("JSON");
+    let first = r#"{"bucket":"bucket","key":"k","size":4}"#;
+    let headers = format!(
+        "Authorization: {}\r\nContent-Type: application/octet-stream\r\nContent-Length: {}\r\n",
+        login["token"].as_str().expect("a token"),
+        first.len() + 4
+    );
+    let mut upload = Exchange::begin(&endpoint, "POST /v3/files/object/put", &headers, first.as_bytes());
+    wait_until!(store.cluster.log(0).contains("object put"), TIMEOUT, "the call was not admitted");
+    run("user revoke-role ann root --user root:secret");
+    upload.send(b"late");
+    let answer = upload.finish().body;
+    assert!(answer.contains("permission denied"), "{answer}");
+    assert!(store.cluster.s3(0).get(BUCKET, "k").expect("an answer").is_none());
+}
+
+#[test]
+fn a_deleted_cors_rule_holds_at_no_member() {
+    let store = Store::start("raft");
+    let rule = "<CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule>";
+    let rules = format!("<CORSConfiguration>{rule}</CORSConfiguration>");
+    let put = Request::new("PUT", "/bucket").query("cors", "").body(rules.as_bytes());
+    store.roaming(0).retry(|client| client.send(&put));
+    let headers = "origin: https://example.org\r\naccess-control-request-method: GET\r\n";
+    let preflight = || status(&begin(store.cluster.s3_port(1), "OPTIONS /bucket/k", headers));
+    wait_until!(preflight() == 200, TIMEOUT, "the page is not allowed");
+    store.cluster.s3(0).send(&Request::new("DELETE", "/bucket").query("cors", "")).expect("deleted");
+    assert_eq!(preflight(), 403);
+}
+
+#[test]
+fn a_rename_does_not_reveal_an_unreadable_object_with_a_plus() {
+    let store = alone();
+    let policy = r#"{"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:*",
+        "Resource": ["arn:aws:s3:::bucket/a b", "arn:aws:s3:::bucket/new"]}]}"#;
+    let mut owner = store.cluster.s3(0);
+    owner.send(&Request::new("PUT", "/bucket").query("policy", "").body(policy.as_bytes())).expect("set");
+    let headers = "x-amz-rename-source: /bucket/a+b\r\ncontent-length: 0\r\n";
+    let rename = || status(&begin(store.cluster.s3_port(0), "PUT /bucket/new?renameObject", headers));
+    let without = rename();
+    owner.put(BUCKET, "a+b", b"secret").expect("stored");
+    assert_eq!([without, rename()], [403; 2]);
+}
+
+#[test]
 fn a_download_ends_with_its_key_also_if_the_id_is_used_again() {
     let store = alone();
     // This is more than the buffers of a connection hold.
@@ -130,5 +222,46 @@ fn a_form_is_refused_if_it_asks_for_protection_after_its_file() {
         let mut upload = begin(store.cluster.s3_port(0), "POST /bucket", &headers);
         upload.write_all(form.as_bytes()).expect("sent");
         assert_eq!(status(&upload), expected, "{last}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_copy_fails_if_the_right_to_its_source_or_its_destination_is_withdrawn_while_it_runs() {
+        let mut cluster = Cluster::prepare(Store::setup(3, "raft").proxied());
+        let proxies = Proxies::start(&cluster).expect("free ports");
+        cluster.start_all();
+        cluster.await_level();
+        let store = Store::of(cluster);
+        let copier = u64::from_str_radix(&store.cluster.id(0, 0), 16).expect("an id");
+        store.create_bucket("other");
+        store.roaming(0).retry(|client| client.put(BUCKET, "k", &content("k", 24 * BLOCK_BYTES)));
+        let create = Request::new("POST", "/other/k").query("uploads", "");
+        let id = store.roaming(0).retry(|client| client.send(&create)).element("UploadId").expect("an id");
+        allow_only(&store, "other", &["s3:PutObject"]);
+        for withdrawn in [BUCKET, "other"] {
+            allow_only(&store, BUCKET, &["s3:GetObject"]);
+            // At this rate the two copies would take 24 s. They begin their answers after 2 s.
+            for to in [1, 2] {
+                proxies.set((copier, to), |rule| rule.bytes_per_second = 2 * BLOCK_BYTES as u64);
+            }
+            let copies = ["PUT /other/k".into(), format!("PUT /other/k?partNumber=1&uploadId={id}")];
+            let headers = "x-amz-copy-source: bucket/k\r\ncontent-length: 0\r\n";
+            let copies = copies.map(|line: String| begin(store.cluster.s3_port(0), &line, headers));
+            assert_eq!(copies.each_ref().map(status), [200; 2]);
+            allow_only(&store, withdrawn, &["s3:GetObjectTagging"]);
+            proxies.heal();
+            for mut copy in copies {
+                let mut answer = String::new();
+                copy.read_to_string(&mut answer).expect("an answer");
+                assert!(
+                    answer.contains("AccessDenied") && answer.contains(&format!("{withdrawn}/k")),
+                    "{answer}"
+                );
+            }
+        }
+        assert!(store.roaming(1).retry(|client| client.get("other", "k")).is_none());
     }
 }

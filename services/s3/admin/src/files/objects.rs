@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, Iter};
-use quorate_admin::Service;
+use quorate_admin::{Service, users};
+use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_budget::{Client, Lease, Memory, Standing};
 use quorate_files::{Attributes, Bucket, Condition, Delete, Error, List, NewObject, Operation};
@@ -134,7 +135,15 @@ fn check_upload(first: &pb::ObjectPutRequest) -> Result<(), Status> {
     }
 }
 
-async fn put(store: Arc<S3Service>, memory: Memory, mut parts: Parts) -> Result<String, Status> {
+/// An upload whose bytes are stored, but which is not visible yet.
+struct Received {
+    bucket: Bucket,
+    key: String,
+    object: NewObject,
+    condition: Condition,
+}
+
+async fn receive(store: Arc<S3Service>, memory: Memory, mut parts: Parts) -> Result<Received, Status> {
     let first = next_part(&mut parts).await?.unwrap_or_default();
     check_upload(&first)?;
     let pb::ObjectPutRequest { mut data, bucket, key, size, content_type, replace } = first;
@@ -158,10 +167,14 @@ async fn put(store: Arc<S3Service>, memory: Memory, mut parts: Parts) -> Result<
     if missing > 0 {
         return Err(wrong_size());
     }
-    let (mut bucket, content) = writer.close().await.map_err(failure)?.finish().await.map_err(status_of)?;
-    let etag = hasher.finish();
-    let object = NewObject { etag: etag.clone(), attributes, content };
+    let (bucket, content) = writer.close().await.map_err(failure)?.finish().await.map_err(status_of)?;
+    let object = NewObject { etag: hasher.finish(), attributes, content };
     let condition = if replace { Condition::Always } else { Condition::Absent };
+    Ok(Received { bucket, key, object, condition })
+}
+
+async fn commit(Received { mut bucket, key, object, condition }: Received) -> Result<String, Status> {
+    let etag = object.etag.clone();
     match bucket.change(Operation::Put { key, object, condition }).await {
         Ok(_) => Ok(etag),
         Err(Error::PreconditionFailed) => Err(Status::already_exists("quorate: the object exists already")),
@@ -233,7 +246,10 @@ impl pb::objects_server::Objects for Objects {
     async fn object_put(&self, request: Request<Parts>) -> Result<Response<Self::ObjectPutStream>, Status> {
         let (caller, parts) = self.0.admit_stream(request)?;
         let memory = caller.cluster().node.memory.clone();
-        let etag = in_object_store(&caller, |store| put(store, memory, parts)).await??;
+        let received = in_object_store(&caller, |store| receive(store, memory, parts)).await??;
+        // The right may have been withdrawn while the bytes arrived.
+        users(caller.cluster())?.check_root(caller.principal()?).map_err(ApiError::from)?;
+        let etag = in_object_store(&caller, |_| commit(received)).await??;
         Ok(Response::new(stream::iter([Ok(pb::ObjectPutResponse { etag })])))
     }
 

@@ -223,3 +223,15 @@ fn an_object_is_not_called_lost_while_reads_of_its_blocks_fail() {
     assert!(cluster.get(1, "k").is_err());
     assert_eq!(losses(&cluster, &[]), Err(Error::IndexDamaged));
 }
+
+#[test]
+fn an_object_is_not_called_lost_by_a_member_that_has_missed_its_conversion() {
+    let cluster = start(true);
+    let without_code = start(false).directory();
+    cluster.machine(1, |machine| machine.stale_directory = Some(without_code));
+    cluster.world().fails_directory = true;
+    assert_eq!(cluster.get(1, "k"), Err(Error::Unreadable));
+    assert_eq!(losses(&cluster, &[]), Err(Error::Unavailable));
+    cluster.world().fails_directory = false;
+    assert_eq!(losses(&cluster, &[]), Ok(0));
+}

@@ -301,6 +301,26 @@ impl Rights<'_> {
         Ok(())
     }
 
+    /// Checks that the caller may still write an object with these attributes. `undercuts_default` says that
+    /// its retention is weaker than the bucket's default.
+    pub fn check_new(&self, key: &str, attributes: &Attributes, undercuts_default: bool) -> S3Result {
+        let on = Resource::Object(key);
+        for (action, is_needed) in [
+            (Action::PutObject, true),
+            (Action::PutObjectTagging, !attributes.tags.is_empty()),
+            (Action::PutObjectAcl, Acl::of_object(attributes).is_public()),
+            (Action::PutObjectLegalHold, attributes.legal_hold().is_some()),
+        ] {
+            if is_needed {
+                self.check(action, on)?;
+            }
+        }
+        match attributes.retention() {
+            Some(_) => self.weakening(undercuts_default).check(Action::PutObjectRetention, on),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the bucket, so that the upload can be fetched for [`check_upload`](Self::check_upload).
     pub async fn open_upload(&self, key: &str) -> S3Result<Bucket> {
         self.open_if_may(Action::PutObject, Resource::Object(key)).await
@@ -330,6 +350,10 @@ impl Rights<'_> {
                 facts.set(Key::RetentionDays, Fact::CheckedElsewhere);
             }
         });
+        // It is the completion that publishes the object.
+        if condition.is_some() && Acl::of_object(upload).is_public() {
+            rights.check(Action::PutObjectAcl, Resource::Object(key))?;
+        }
         rights.check(Action::PutObject, Resource::Object(key))
     }
 }

@@ -10,6 +10,7 @@ use super::acl::owner;
 use super::tags::bucket_tags;
 use crate::access::{CORS, LOCATION, MFA_DELETE, TAGS};
 use crate::action::{Action, Resource};
+use crate::cache::await_expiry;
 use crate::cors;
 use crate::error::{OrS3, from_files, invalid_argument};
 use crate::request::REGION;
@@ -188,11 +189,14 @@ impl Call<'_> {
                 "CORS rules have {MAX_DOCUMENT_BYTES} bytes at most"
             ));
         }
-        self.set_document(Action::PutBucketCORS, name, CORS, Some(text)).await
+        self.set_document(Action::PutBucketCORS, name, CORS, Some(text)).await?;
+        await_expiry().await;
+        Ok(())
     }
 
     pub async fn delete_bucket_cors(&self, input: DeleteBucketCorsInput) -> S3Result<DeleteBucketCorsOutput> {
         self.set_document(Action::PutBucketCORS, &input.bucket, CORS, None).await?;
+        await_expiry().await;
         Ok(Default::default())
     }
 }

@@ -5,13 +5,14 @@
 //! also read and stored again if the copy creates a part of a multipart upload, changes the checksum
 //! algorithm or the encryption, or involves a customer's key.
 //!
-//! A copy replaces its destination only after all bytes of the source have been stored. If an object is
-//! copied to itself, the command also checks that neither the object nor its tags have changed since they
-//! were read.
+//! A copy replaces its destination only after all bytes of the source have been stored, and if the caller
+//! then still has the rights to both. If an object is copied to itself, the command also checks that neither
+//! the object nor its tags have changed since they were read.
 
 use std::ops::Range;
 use std::time::Duration;
 
+use http::HeaderMap;
 use quorate_files::system::{ENCRYPTION, PARTS};
 use quorate_files::{
     Attributes, Bucket, Command, Condition, Content, Error, NewObject, Operation, Outcome, VersionId,
@@ -25,6 +26,7 @@ use super::Call;
 use super::answer::{answer, with_header};
 use super::keep_alive::keep_alive;
 use super::multipart::PartOf;
+use super::permit::Permit;
 use super::source::with_spaces;
 use super::write::{Destination, MAX_PUT_BYTES, Sink, Verified, check_early};
 use crate::access::{Found, Rights, Write};
@@ -71,6 +73,10 @@ impl Location {
         }
     }
 
+    fn permit(&self, call: &Call, source: &Found) -> Permit {
+        Permit::new(call, &self.bucket, &self.key, self.version_id.as_deref(), &source.object)
+    }
+
     /// Puts the bucket or key of the copy's source into an error, which would otherwise name the destination.
     fn name_in(&self, error: S3Error) -> S3Error {
         match error.code() {
@@ -88,7 +94,9 @@ impl Location {
 /// A CopyObject request that has passed its checks, and is ready to be executed.
 struct Plan {
     source: Found,
+    permit: Permit,
     destination: Destination,
+    bucket_name: String,
     key: String,
     condition: Condition,
     /// The check that the tags are unchanged. It is set only when an object is copied onto itself. The tags
@@ -99,12 +107,20 @@ struct Plan {
 }
 
 impl Plan {
-    async fn execute(self) -> S3Result<S3Response<Body>> {
-        let Plan { source, destination, key, condition, tags_check, transfer } = self;
+    /// `headers` are those of the request.
+    async fn execute(self, headers: HeaderMap) -> S3Result<S3Response<Body>> {
+        let Plan { source, permit, destination, bucket_name, key, condition, tags_check, transfer } = self;
         let (mut bucket, object) = match transfer {
             Some(transfer) => transfer.run().await?.into_object(destination.attributes).await?,
             None => share(source, destination.attributes),
         };
+        // A right may have been withdrawn while the bytes were copied.
+        permit.check().await?;
+        let rights = permit.rights(&bucket_name).await?;
+        let asked = of_write_headers(&headers)?;
+        let tags = &object.attributes.tags;
+        let write = Write { headers: &headers, tags, condition: Some(&asked), source: Some(permit.source()) };
+        rights.writing(write).check_new(&key, &object.attributes, destination.undercuts_default)?;
         let mut result = describe_copy(&object.etag, &object.attributes);
         let is_guarded = matches!(condition, Condition::Sequence(_));
         let operations = tags_check.into_iter().chain([Operation::Put { key, object, condition }]).collect();
@@ -315,7 +331,9 @@ impl Call<'_> {
             transfer =
                 Some(Transfer::new(&source, cipher, 0..size, destination.sink(0, Some(size), verifier)?)?);
         }
-        Ok(Plan { source, destination, key, condition, tags_check, transfer })
+        let permit = at.permit(self, &source);
+        let bucket_name = target.bucket.clone();
+        Ok(Plan { source, permit, destination, bucket_name, key, condition, tags_check, transfer })
     }
 
     pub async fn copy_object(&self, target: &Target) -> S3Result<S3Response<Body>> {
@@ -325,9 +343,11 @@ impl Call<'_> {
             self.headers_of_new(&target.bucket, &target.key, size, &plan.destination.attributes).await;
         let bucket = plan.destination.bucket.clone();
         let source_version = plan.source.version_id.clone();
-        let mut response = match plan.transfer.is_some() {
-            true => keep_alive(plan.execute(), self.extensions.clone(), silence(bucket)).await?,
-            false => plan.execute().await?,
+        let has_transfer = plan.transfer.is_some();
+        let work = plan.execute(self.headers.clone());
+        let mut response = match has_transfer {
+            true => keep_alive(work, self.extensions.clone(), silence(bucket)).await?,
+            false => work.await?,
         };
         response.headers.extend(headers);
         Ok(with_header(response, SOURCE_VERSION, source_version))
@@ -345,8 +365,16 @@ impl Call<'_> {
         let sink = of.sink(&upload, range.end - range.start, Verifier::default())?;
         let transfer = Transfer::new(&source, cipher, range, sink)?;
         let mode = Mode::of(&upload.attributes);
+        let permit = at.permit(self, &source);
+        let bucket = target.bucket.clone();
+        let key = target.key.clone();
         let work = async move {
-            let part = of.commit(&upload.attributes, transfer.run().await?).await?;
+            let verified = transfer.run().await?;
+            // A right may have been withdrawn while the bytes were copied.
+            permit.check().await?;
+            let rights = permit.rights(&bucket).await?;
+            rights.check_upload(&key, &upload.attributes, None, Some(permit.source()))?;
+            let part = of.commit(&upload.attributes, verified).await?;
             let mut result = dto::CopyPartResult {
                 e_tag: Some(ETag::Strong(part.etag)),
                 last_modified: Some(std::time::SystemTime::now().into()),

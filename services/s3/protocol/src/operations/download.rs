@@ -9,66 +9,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use http::Extensions;
 use http_body::Frame;
 use http_body_util::StreamBody;
-use quorate_files::{Bucket, Content, Object, Options};
+use quorate_files::{Bucket, Object, Options};
 use quorate_s3_encryption::{Cipher, Download, Error};
-use s3s::auth::Credentials;
 use s3s::{Body, S3Error, S3Result};
 use tokio::sync::Semaphore;
 
-use super::Call;
-use crate::access::{Caller, Circumstances, Gate};
+use super::permit::Permit;
 use crate::admission::{SMALL_BYTES, Ticket, guarded};
 use crate::error::OrS3;
-use crate::request::Target;
 
 /// The number of bytes that a download reads at a time while memory is short.
 const PIECE_BYTES: u32 = 128 << 10;
 
 /// The allowance for the bytes that TLS buffers while a piece is being written to the connection.
 const TLS_BYTES: usize = 64 << 10;
-
-/// What it takes to judge a download again, so that it ends with the right to it.
-pub struct Permit {
-    gate: Arc<Gate>,
-    credentials: Option<Credentials>,
-    extensions: Extensions,
-    bucket: String,
-    key: String,
-    version: Option<String>,
-    /// The object without its content.
-    record: Object,
-}
-
-impl Permit {
-    pub fn new(call: &Call, target: &Target, object: &Object) -> Permit {
-        let mut extensions = Extensions::new();
-        if let Some(circumstances) = call.extensions.get::<Circumstances>() {
-            extensions.insert(circumstances.clone());
-        }
-        Permit {
-            gate: Arc::clone(call.gate),
-            credentials: call.credentials.clone(),
-            extensions,
-            bucket: target.bucket.clone(),
-            key: target.key.clone(),
-            version: target.parameter("versionId").map(String::from),
-            record: Object {
-                summary: object.summary.clone(),
-                attributes: object.attributes.clone(),
-                content: Content::Inline(Bytes::new()),
-            },
-        }
-    }
-
-    async fn check(&self) -> S3Result {
-        let caller = Caller::new(self.credentials.as_ref(), &self.extensions);
-        let rights = self.gate.rights(caller, &self.bucket).await?;
-        rights.check_found(&self.key, self.version.as_deref(), &self.record).await
-    }
-}
 
 struct Pieces {
     download: Download,

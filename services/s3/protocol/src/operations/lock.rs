@@ -193,6 +193,7 @@ impl Call<'_> {
     }
 
     /// Gives a new object the lock that `headers` ask for. The bucket adds its default retention later.
+    /// Returns true if the object's retention undercuts that default.
     pub async fn lock_new_object(
         &self,
         rights: &Rights<'_>,
@@ -200,7 +201,7 @@ impl Call<'_> {
         key: &str,
         headers: &HeaderMap,
         attributes: &mut Attributes,
-    ) -> S3Result {
+    ) -> S3Result<bool> {
         let is_unknown = |name: &&str| name.starts_with(PREFIX) && ![MODE, UNTIL, HOLD].contains(name);
         if let Some(name) = headers.keys().map(|name| name.as_str()).find(is_unknown) {
             return Err(s3_error!(NotImplemented, "{name} is not served"));
@@ -212,20 +213,20 @@ impl Call<'_> {
             true => require_lock(bucket).await?.default,
             false => None,
         };
+        let mut undercuts_default = false;
         if let Some(retention) = retention {
             rights.check(Action::PutObjectRetention, Resource::Object(key))?;
             let now_ms = bucket.reached_ms().await.or_s3()?;
             check_future(UNTIL, retention, now_ms)?;
-            if default.is_some_and(|default| undercuts(retention, default, now_ms)) {
-                rights.weakening(true).check(Action::PutObjectRetention, Resource::Object(key))?;
-            }
+            undercuts_default = default.is_some_and(|default| undercuts(retention, default, now_ms));
+            rights.weakening(undercuts_default).check(Action::PutObjectRetention, Resource::Object(key))?;
         }
         if hold.is_some() {
             rights.check(Action::PutObjectLegalHold, Resource::Object(key))?;
         }
         attributes.set_retention(retention);
         attributes.set_legal_hold(hold);
-        Ok(())
+        Ok(undercuts_default)
     }
 
     pub async fn get_object_lock_configuration(

@@ -161,7 +161,7 @@ impl Call<'_> {
         let attributes = upload.attributes;
         rights.check_upload(&of.key, &attributes, None, source)?;
         let cipher = self.cipher(self.check_upload_key(&attributes)?, &mut bucket, &attributes).await?;
-        Ok(Destination { bucket, attributes, cipher })
+        Ok(Destination { bucket, attributes, cipher, undercuts_default: false })
     }
 
     /// Like `begin_part`, for a part that is copied from an encrypted object. Clients begin the upload of a

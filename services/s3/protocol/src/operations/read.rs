@@ -9,6 +9,7 @@ use quorate_s3_encryption::Mode;
 use s3s::{Body, S3Response, S3Result, s3_error};
 
 use super::multipart::part_number;
+use super::permit::Permit;
 use super::{Call, download, lock};
 use crate::access::Found;
 use crate::action::Action;
@@ -110,7 +111,8 @@ impl Call<'_> {
             let ticket =
                 self.extensions.get().ok_or_else(|| s3_error!(InternalError, "it was not admitted"))?;
             let cipher = self.cipher(customers, &mut bucket, attributes).await?;
-            let permit = || download::Permit::new(self, target, &object);
+            let permit =
+                || Permit::new(self, &target.bucket, &target.key, target.parameter("versionId"), &object);
             response.output =
                 download::body(&bucket, &object, cipher, range, self.gate.options(), ticket, permit).await?;
         }

@@ -18,17 +18,17 @@ pub fn with_spaces(header: &str) -> String {
 }
 
 /// Returns true if the source's name has a `+`, and an object or a folder has the name with the pluses.
+/// Fails unless the caller may read both names, so that it learns of no object that it may not read.
 pub async fn is_ambiguous(
     rights: &Rights<'_>,
     spaced: Resource<'_>,
     literal: Resource<'_>,
 ) -> S3Result<bool> {
-    let action = Action::GetObject;
-    // If the caller may read neither name, look up nothing, so that the result does not
-    // reveal which of them exists.
-    let readable = [spaced, literal].into_iter().find(|name| spaced != literal && rights.may(action, *name));
-    let Some(readable) = readable else { return Ok(false) };
-    is_present(&mut rights.open_if_may(action, readable).await?, literal).await
+    if spaced == literal {
+        return Ok(false);
+    }
+    rights.check(Action::GetObject, spaced)?;
+    is_present(&mut rights.open(Action::GetObject, literal).await?, literal).await
 }
 
 async fn is_present(bucket: &mut Bucket, name: Resource<'_>) -> S3Result<bool> {

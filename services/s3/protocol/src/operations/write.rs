@@ -37,6 +37,8 @@ pub struct Destination {
     pub bucket: Bucket,
     pub attributes: Attributes,
     pub cipher: Option<Cipher>,
+    /// True if a new object gets a weaker retention than the bucket's default.
+    pub undercuts_default: bool,
 }
 
 impl Destination {
@@ -199,9 +201,10 @@ impl Call<'_> {
         let mut bucket = rights.open(Action::PutObject, Resource::Object(key)).await?;
         set_storage_class(&mut attributes, headers, bucket.level())?;
         self.acl_of_new_object(&rights, key, headers, &mut attributes).await?;
-        self.lock_new_object(&rights, &mut bucket, key, headers, &mut attributes).await?;
+        let undercuts_default =
+            self.lock_new_object(&rights, &mut bucket, key, headers, &mut attributes).await?;
         let cipher = self.gate.encryption.create(&mut bucket, wanted, &mut attributes).await.or_s3()?;
-        Ok(Destination { bucket, attributes, cipher })
+        Ok(Destination { bucket, attributes, cipher, undercuts_default })
     }
 
     /// Returns the headers that tell the client the encryption and the expiry of a new object.
@@ -275,7 +278,7 @@ impl Call<'_> {
         let rights = self.gate.rights(self.caller(), name).await?;
         let write =
             Write { headers, tags: &object.attributes.tags, condition: Some(&condition), source: None };
-        rights.writing(write).check(Action::PutObject, Resource::Object(key))?;
+        rights.writing(write).check_new(key, &object.attributes, destination.undercuts_default)?;
         let size = object.attributes.size_of(&object.content);
         let mut headers = self.headers_of_new(name, key, size, &object.attributes).await;
         set_checksum_headers(&mut headers, object.attributes.checksum.as_ref());

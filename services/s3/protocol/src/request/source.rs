@@ -10,8 +10,8 @@ use crate::{Connection, Network};
 pub struct Source {
     /// The client's address; `None` if a trusted proxy names something that is not one.
     pub address: Option<IpAddr>,
-    /// The peer forwards for another client, but is not a trusted proxy. Its address then says nothing about
-    /// that client.
+    /// The peer forwards for another client, but is not a trusted proxy that names it in `X-Forwarded-For`.
+    /// Its address then says nothing about that client.
     pub is_hidden: bool,
     pub is_tls: bool,
     /// The scheme of the URLs in the answer. Any peer may choose it, because it grants nothing.
@@ -32,7 +32,7 @@ impl Source {
             address.is_some_and(|it| proxies.iter().any(|proxy| proxy.contains(it)))
         };
         let mut address = connection.peer.map(|peer| peer.to_canonical());
-        let is_hidden = !is_proxy(address)
+        let is_hidden = !(is_proxy(address) && headers.contains_key("x-forwarded-for"))
             && ["x-forwarded-for", "forwarded", "x-real-ip"].iter().any(|it| headers.contains_key(*it));
         let hops = || items(headers, "x-forwarded-proto").map(|scheme| scheme.eq_ignore_ascii_case("https"));
         let is_tls =
@@ -88,6 +88,15 @@ mod tests {
             ("quorate:1", "user-agent", "Boto3/1", false),
         ] {
             assert_eq!(is_foreign_page(&headers(&[(name, value)]), host), is_foreign, "{host} {value}");
+        }
+    }
+
+    #[test]
+    fn a_trusted_proxy_does_not_stand_for_a_client_that_it_names_in_another_header() {
+        for (name, is_hidden) in [("x-real-ip", true), ("forwarded", true), ("x-forwarded-for", false)] {
+            let connection = Connection { peer: "10.0.0.1".parse().ok(), is_tls: false };
+            let said = headers(&[(name, "192.0.2.1")]);
+            assert_eq!(Source::new(connection, &said, &["10.0.0.0/8".parse().unwrap()]).is_hidden, is_hidden);
         }
     }
 
