@@ -150,9 +150,9 @@ async fn require_queue(
     given: &str,
     needed: Privilege,
     name: &str,
-) -> Result<QueueSummary, Status> {
+) -> Result<(), Status> {
     match call(caller, given, needed, Request::Queue { name: name.into(), messages: 0 }).await? {
-        Response::Queue(found) => found.map(|details| details.summary).ok_or_else(|| no_queue(name)),
+        Response::Queue(found) => found.map(drop).ok_or_else(|| no_queue(name)),
         _ => Err(unexpected()),
     }
 }
@@ -176,15 +176,7 @@ pub async fn delete(
 ) -> Result<pb::QueueDeleteResponse, Status> {
     let pb::QueueDeleteRequest { virtual_host, name, force } = request;
     // AMQP reports no error for an absent queue, but an operator must learn of a mistyped name.
-    let found = require_queue(caller, &virtual_host, Privilege::Admin, &name).await?;
-    // AMQP's conditions overlook what a client has taken with `basic.get`, and may still return.
-    if !force && (found.ready != 0 || found.unacknowledged != 0) {
-        return Err(Status::failed_precondition(format!(
-            "quorate: PRECONDITION_FAILED - queue '{name:.255}' not empty: it has {} ready and {} \
-             unacknowledged",
-            found.ready, found.unacknowledged
-        )));
-    }
+    require_queue(caller, &virtual_host, Privilege::Admin, &name).await?;
     let queue = short("the name of a queue", &name)?;
     let delete = QueueDelete { queue, if_unused: !force, if_empty: !force, ..QueueDelete::default() };
     match call(caller, &virtual_host, Privilege::Admin, Request::Method(delete.into())).await? {

@@ -65,7 +65,7 @@ enum Action {
     /// Delete a queue, permanently
     Delete {
         name: String,
-        /// Also if it has messages or consumers
+        /// Also if it has consumers or messages, which are then lost
         #[arg(long)]
         force: bool,
     },

@@ -76,6 +76,7 @@ fn further_entries_are_those_of_level_8() {
         Action::Time { now_ms: 1 },
         Action::Dismiss,
         Action::Move { channel: 2, from: name("a"), to: name("b"), count: 3 },
+        Action::DeleteIdle { channel: 2, queue: name("a") },
     ];
     let entries = [Entry::Level(8), Entry::Resume { now_ms: 1 }, Entry::Arrivals(vec![(2, 3)])];
     let in_entry = |action| {

@@ -76,10 +76,17 @@ impl Channel {
     }
 }
 
-/// Returns the answer to a method.
+/// Returns the answer to a method. A deletion with `if_empty` becomes [`Action::DeleteIdle`].
 pub async fn call(host: &Arc<VirtualHostReplica>, method: Method) -> Result<Method, Error> {
+    let action = match method {
+        Method::QueueDelete(delete) if delete.if_empty => {
+            require_safeguards(host).await?;
+            Action::DeleteIdle { channel: CHANNEL, queue: delete.queue }
+        }
+        method => on_channel(method),
+    };
     let mut channel = Channel::open(host).await?;
-    channel.link.submit([on_channel(method)]);
+    channel.link.submit([action]);
     channel.method().await
 }
 

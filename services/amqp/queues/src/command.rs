@@ -52,8 +52,12 @@ pub enum Entry {
 impl Entry {
     /// Returns the level that a member must support to apply the entry, or 0 if every member can.
     pub fn level(&self) -> u32 {
-        let is_new =
-            |it: &Command| matches!(it.action, Action::Time { .. } | Action::Dismiss | Action::Move { .. });
+        let is_new = |Command { action, .. }: &Command| {
+            matches!(
+                action,
+                Action::Time { .. } | Action::Dismiss | Action::Move { .. } | Action::DeleteIdle { .. }
+            )
+        };
         match self {
             Entry::Level(level) => *level,
             Entry::Resume { .. } | Entry::Arrivals(_) => QUEUE_SAFEGUARDS,
@@ -125,6 +129,12 @@ pub enum Action {
         from: ShortString,
         to: ShortString,
         count: u32,
+    },
+    /// An operator's command, which deletes a queue that has neither consumers nor messages. Unlike AMQP's
+    /// `if-empty`, it also counts the deliveries that can still return.
+    DeleteIdle {
+        channel: u16,
+        queue: ShortString,
     },
 }
 
@@ -199,6 +209,7 @@ impl Action {
                 prefix.len() + arguments.as_ref().map_or(0, |it| it.as_bytes().len())
             }
             Action::Move { from, to, .. } => from.len() + to.len(),
+            Action::DeleteIdle { queue, .. } => queue.len(),
             Action::Connect { .. }
             | Action::Credit { .. }
             | Action::Disconnect
@@ -281,6 +292,7 @@ layout!(enum Action "virtual host: action" {
     8 => Time { now_ms },
     9 => Dismiss,
     10 => Move { channel in short, from, to, count },
+    11 => DeleteIdle { channel in short, queue },
 });
 layout!(struct DefaultsChange { prefix, arguments, is_forced });
 layout!(enum Operation "virtual host: operation" {

@@ -5,7 +5,7 @@ use quorate_amqp_wire::{Method, Properties, Value};
 use quorate_group::Replicated;
 use quorate_kv::{Command, Put, State};
 use quorate_queues::limits::{self, CLEANUP_STEP, CREDIT_BYTES};
-use quorate_queues::{REPLY_TO, Usage, VirtualHost};
+use quorate_queues::{Action, REPLY_TO, Usage, VirtualHost};
 
 use crate::client::{
     Received, bind, consume, declare, deliveries, error, get, message, method, names, parse, short, strings,
@@ -165,6 +165,23 @@ fn a_requeue_is_seen_by_the_next_command_whatever_else_awaits_cleanup() {
         &[method(1, purge), method(2, ChannelClose::default()), method(1, delete)].concat(),
     );
     assert!(error(&answers[2..]).1.ends_with("not empty"));
+}
+
+#[test]
+fn the_command_that_deletes_an_idle_queue_counts_what_clients_hold() {
+    let (mut cluster, client) = start(&["ready", "held", "used", "idle"]);
+    cluster.publish(client, "ready", ["m"]);
+    cluster.publish(client, "held", ["m"]);
+    cluster.call(client, get("held"));
+    cluster.call(client, consume("used"));
+    let mut delete = |name| cluster.operate(Action::DeleteIdle { channel: 1, queue: short(name) });
+    assert_eq!(delete("idle"), Ok(()));
+    for (name, why) in
+        [("ready", "not empty"), ("held", "1 unacknowledged"), ("used", "in use"), ("idle", "no queue")]
+    {
+        assert!(delete(name).is_err_and(|refusal| refusal.contains(why)), "{name}");
+    }
+    cluster.check_replicas();
 }
 
 #[test]

@@ -268,6 +268,10 @@ impl<'a> Execution<'a> {
                 let run = |open| self.move_messages(open, &from, &to, count);
                 (channel, open.and_then(|open| open.map_or(Ok(()), run)))
             }
+            Action::DeleteIdle { channel, queue } => {
+                let open = self.open_channel(connection, channel);
+                (channel, open.and_then(|open| open.map_or(Ok(()), |open| self.delete_idle(open, queue))))
+            }
             Action::Commit { channel, operations } => {
                 let result = self
                     .open_channel(connection, channel)

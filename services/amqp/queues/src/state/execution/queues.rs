@@ -183,6 +183,17 @@ impl Execution<'_> {
         Ok(())
     }
 
+    pub(super) fn delete_idle(&mut self, channel: ChannelId, queue: ShortString) -> Result<(), Exception> {
+        if let count @ 1.. = self.content.unacknowledged.get(self.find_queue(channel, &queue)?) {
+            let subject = self.subject("queue", &queue);
+            return Err(precondition_failed(format_args!("{subject} not empty: {count} unacknowledged")));
+        }
+        self.delete_queue(
+            channel,
+            QueueDelete { queue, if_unused: true, if_empty: true, ..Default::default() },
+        )
+    }
+
     /// Removes a queue with its consumers. The tags of its unacknowledged deliveries stay valid.
     pub(super) fn remove_queue(&mut self, id: QueueId) {
         for consumer in self.content.clients.consumers_by_queue().to_vec(id) {
