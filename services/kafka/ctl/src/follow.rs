@@ -23,7 +23,8 @@ const PRINT_INTERVAL: Duration = Duration::from_secs(10);
 /// Copy topics from a running Kafka with the same offsets, their settings and the groups' positions
 ///
 /// It runs until it is interrupted, and resumes when it is started again. Consumers can move here at any
-/// time; producers are refused until --switch. Nothing is written to the source.
+/// time; producers are refused until --switch. The source must be Kafka 3.1 or later, or Quorate. Nothing is
+/// written to it.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Follow {
     /// Names, or prefixes such as 'shop.*'. The default is all topics that do not begin with __
@@ -38,7 +39,8 @@ pub(super) struct Follow {
     /// Exit once the records and positions that the source has now are here
     #[arg(long, conflicts_with = "switch")]
     once: bool,
-    /// Once the source is quiet and all is copied, open the topics to producers for good, and exit
+    /// Once the source is quiet and all is copied, open the topics to producers for good, and exit. Stop the
+    /// source's producers first: what they write later is not copied
     #[arg(long)]
     switch: bool,
     /// For --switch: how long the source's topics and positions must not have changed

@@ -47,9 +47,9 @@ fn position(text: &str) -> Result<i64, &'static str> {
 
 /// Lower the committed offsets that are past the end of their partitions
 ///
-/// A group with such an offset may skip new records. That happens if a consumer was still running during
-/// `quorate topic reset-lost`, for example. Once the partition has grown past the offset, it can no longer be
-/// found. Without --apply, this only prints the plan.
+/// A consumer that commits an offset which it has not reached makes its group skip the records up to there.
+/// A recovery can leave such offsets too, but from level 8 on new records follow them. Without --apply, this
+/// only prints the plan.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Rewind {
     /// Lower each of these offsets to the end of its partition

@@ -70,7 +70,7 @@ enum Action {
     Write(write::Write),
     Groups(groups::Groups),
     Follow(follow::Follow),
-    /// Open a followed topic to producers without asking its source; the copy cannot be resumed afterwards
+    /// Open a followed topic to producers without asking its source, and give up what has not been copied
     Unfollow {
         name: String,
     },

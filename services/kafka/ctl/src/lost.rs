@@ -14,7 +14,8 @@ use super::numbered;
 /// Partitions and consumer groups are spread over the shards. A shard has no replica
 /// left when all its members have been removed by `quorate recover` or --force-new-cluster. Until it is
 /// reset, its partitions are unavailable, and no move of volumes can finish. The offsets that groups have
-/// committed in these partitions are set to 0, and new records get higher offsets than the lost ones. Without
+/// committed in these partitions are set to 0, and new records get higher offsets than the lost ones. If the
+/// catalog is lost too, the command needs --force, and deletes all topics and consumer groups. Without
 /// --apply, this only prints the plan.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct ResetLost {

@@ -66,9 +66,11 @@ impl Form {
         Form { salt_bytes: (!is_kafkas).then_some(salt.len()), iterations: *iterations }
     }
 
-    /// Returns a salt of this form that depends only on `key` and `name`.
-    fn salt(self, key: &[u8], name: &str) -> Vec<u8> {
-        let first = Mechanism::Sha256.hmac(key, format!("SCRAM salt of {name}").as_bytes());
+    /// Returns a salt of this form that depends only on the arguments. A member gives both mechanisms the same
+    /// salt, and other programs do not.
+    fn salt(self, key: &[u8], name: &str, mechanism: Mechanism) -> Vec<u8> {
+        let scope = if self == Form::OWN { "SCRAM" } else { mechanism.name() };
+        let first = Mechanism::Sha256.hmac(key, format!("{scope} salt of {name}").as_bytes());
         let blocks = std::iter::successors(Some(first), |last| Some(Mechanism::Sha256.hmac(key, last)));
         let mut bytes = Vec::from_iter(blocks.flatten().take(self.salt_bytes.unwrap_or(17)));
         if self.salt_bytes.is_some() {
@@ -112,11 +114,12 @@ impl Verifiers {
             forms.extend(verifiers.filter(|it| it.mechanism == mechanism).map(|it| Form::of(&it)));
         }
         let rank = |form: &Form| {
-            let text = format!("SCRAM form {} {} of {name}", form.salt_bytes.unwrap_or(0), form.iterations);
+            let salt_bytes = form.salt_bytes.unwrap_or(0);
+            let text = format!("{} form {salt_bytes} {} of {name}", mechanism.name(), form.iterations);
             Mechanism::Sha256.hmac(&key, text.as_bytes())
         };
         let form = forms.into_iter().min_by_key(rank)?;
-        let imitated = (form.salt(&key, name), form.iterations);
+        let imitated = (form.salt(&key, name, mechanism), form.iterations);
         let verifier = stored(auth, name).into_iter().find(|it| it.mechanism == mechanism);
         Some(verifier.map_or(imitated, |it| (it.salt, it.iterations)))
     }
@@ -203,5 +206,25 @@ mod tests {
         };
         assert_eq!(forms("user"), [Form::OWN, Form { salt_bytes: None, iterations: 8192 }].into());
         assert_eq!(forms(LOGIN_PREFIX), [Form::OWN].into());
+    }
+
+    #[test]
+    fn comparing_the_challenges_of_both_mechanisms_shows_no_user() {
+        let verifiers =
+            Mechanism::ALL.map(|it| Verifier::of_password(it, b"", b"1k9z0c7w3m5x8q2v6b4n1j0h7g", 8192));
+        let password = quorate_scram::with_verifiers(&Secret("$2a".into()), &verifiers);
+        let users = BTreeMap::from([("alice".into(), User::new(Some(password), 1, BTreeSet::new()))]);
+        let auth = Auth::from_parts(false, 1, users, BTreeMap::new()).unwrap();
+        let seen = BTreeSet::from_iter((0..40).map(|number| {
+            let name = format!("user{number}");
+            let [one, other] =
+                Mechanism::ALL.map(|it| Verifiers::new().parameters(&auth, &name, it).unwrap());
+            (one.1, other.1, one.0 == other.0)
+        }));
+        let own = DEFAULT_ITERATIONS;
+        assert_eq!(
+            seen,
+            [(own, own, true), (own, 8192, false), (8192, own, false), (8192, 8192, false)].into()
+        );
     }
 }

@@ -66,7 +66,7 @@ type Leader = (i32, i32);
 struct Task {
     key: Key,
     topic: String,
-    /// The topic's id in the source, or 0.
+    /// The topic's id in the source.
     uuid: u128,
     leader: Leader,
     state: Partition,

@@ -3,9 +3,8 @@
 //! Batches are copied unopened up to the high watermark, with aborted transactions and markers. So consumers
 //! of either isolation level read the same in both clusters.
 //!
-//! An unclean election can replace records that have been copied, and before Kafka 2.8 a re-created topic has
-//! no new id. So after each interruption or change of leader, the last copied batch is fetched again, and
-//! compared with its fingerprint.
+//! An unclean election can replace records that have been copied. So after each interruption or change of
+//! leader, the last copied batch is fetched again, and compared with its fingerprint.
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Reader, Writer};

@@ -27,6 +27,11 @@ const DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 /// The `config_source` of a setting that is set on the topic itself.
 const OF_TOPIC: i8 = 1;
 
+/// Before Kafka 2.8 topics have no ids, and before 3.1 a fetch cannot name them. Records are no substitute,
+/// since retention and compaction remove those that could be compared.
+pub(crate) const NEEDS_IDS: &str = "the source does not serve topics by their ids, so a topic that is created \
+    again could be taken for the old one: upgrade the source to Kafka 3.1 or later";
+
 /// Returns true if a pattern is the name, or a prefix of it followed by `*`. No patterns select all topics
 /// but those that begin with `__`, which by convention belong to the brokers.
 pub fn is_selected(patterns: &[String], name: &str) -> bool {
@@ -34,7 +39,7 @@ pub fn is_selected(patterns: &[String], name: &str) -> bool {
     if patterns.is_empty() { !name.starts_with("__") } else { patterns.iter().any(matches) }
 }
 
-/// Returns the text by which a topic remembers its source. `topic_id` is 0 before Kafka 2.8.
+/// Returns the text by which a topic remembers its source.
 pub fn identity(cluster_id: &str, topic_id: u128) -> String {
     format!("{cluster_id}/{topic_id:x}")
 }
@@ -47,15 +52,10 @@ pub fn check_identity(stored: &str, cluster_id: &str, topic_id: u128) -> Result<
     match stored.rsplit_once('/') {
         None => Err("it exists here, and is not a copy: delete it here, or name only the other topics"),
         Some((cluster, _)) if cluster != cluster_id => Err("it is a copy from another cluster"),
-        // An upgrade of the source gives ids to its topics.
-        Some((_, id)) if id == "0" || topic_id == 0 || stored == identity(cluster_id, topic_id) => Ok(()),
+        Some((_, "0")) => Err("it was copied without a topic id: delete it here to copy it anew"),
+        Some(_) if stored == identity(cluster_id, topic_id) => Ok(()),
         Some(_) => Err("the source has deleted it and created it again: delete it here to copy it anew"),
     }
-}
-
-/// Returns true if both sides know the topic's id, so that [`check_identity`] notices a re-created topic.
-pub(crate) fn has_ids(stored: &str, topic_id: u128) -> bool {
-    topic_id != 0 && !stored.ends_with("/0")
 }
 
 /// Returns the settings for the copy of a topic.

@@ -1,9 +1,12 @@
 //! Tests `quorate topic follow`, with another cluster of Quorate as the source.
 
-use quorate_api::proto::quorate as pb;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
+
 use quorate_harness::Cluster;
 use quorate_kafka::Code;
-use quorate_kafka::messages::{alter_configs, create_partitions};
+use quorate_kafka::messages::{Request, alter_configs, create_partitions, fetch, metadata};
 
 use super::client::{Client, batch};
 use super::commands::{assert_refused, ok, said, shown};
@@ -59,36 +62,57 @@ fn a_topic_moves_with_its_offsets_settings_and_positions() {
     assert!(!said(target, 0, "status").contains("follow another cluster"));
 }
 
+/// Returns the port of a proxy that makes a broker look older: it has the call `key` up to `max_version`.
+fn older_broker(port: u16, key: i16, max_version: i16) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let own_port = listener.local_addr().expect("an address").port();
+    let relay = move |mut client: TcpStream| -> io::Result<()> {
+        let mut broker = TcpStream::connect(("127.0.0.1", port))?;
+        let [from, to] = [port, own_port].map(|it| [&b"127.0.0.1\0\0"[..], &it.to_be_bytes()].concat());
+        loop {
+            let request = read_frame(&mut client)?;
+            broker.write_all(&request)?;
+            let mut answer = read_frame(&mut broker)?;
+            // `ApiVersions` lists each call's key, and its lowest and highest version.
+            if request[4..6] == [0, 18] {
+                let call = answer[14..].chunks_mut(6).find(|it| it[..2] == key.to_be_bytes());
+                call.expect("the call")[4..].copy_from_slice(&max_version.to_be_bytes());
+            } else if let Some(at) = answer.windows(from.len()).position(|it| it == from) {
+                answer[at..at + to.len()].copy_from_slice(&to);
+            }
+            client.write_all(&answer)?;
+        }
+    };
+    thread::spawn(move || listener.incoming().flatten().for_each(|it| _ = thread::spawn(move || relay(it))));
+    own_port
+}
+
+fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let mut frame = length.to_vec();
+    stream.take(u32::from_be_bytes(length).into()).read_to_end(&mut frame)?;
+    Ok(frame)
+}
+
+#[test]
+fn a_source_that_does_not_serve_topics_by_id_is_refused() {
+    let [source, target] = &[start(1), start(1)];
+    let mut there = client(source, &[0]);
+    there.create_topic("t", 1, &[]);
+    there.producer("t", 0).send(&mut there, &["a"]);
+    // The versions of Kafka 2.7 and 3.0.
+    for (key, max_version) in [(metadata::Request::API.key, 9), (fetch::Request::API.key, 12)] {
+        let port = older_broker(source.kafka_port(0), key, max_version);
+        assert_refused(target, 0, &format!("topic follow --from 127.0.0.1:{port} --once"), "Kafka 3.1");
+    }
+    assert_eq!(ok(target, 0, "topic read t"), "");
+    ok(target, 0, &follow(source, "--once"));
+    assert_eq!(ok(target, 0, "topic read t"), "a\n");
+}
+
 mod long {
     use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_copy_without_a_topic_id_takes_no_settings_of_a_recreated_topic() {
-        let [source, target] = &[start(1), start(1)];
-        let mut there = client(source, &[0]);
-        let once = &follow(source, "--once t");
-        there.create_topic("t", 1, &[]);
-        there.producer("t", 0).send(&mut there, &["a", "b"]);
-        // A copy from Kafka before 2.8 has the topic id 0.
-        let identity = format!("{}/0", there.metadata("t").cluster_id.expect("an id"));
-        let request =
-            pb::TopicFollowRequest { name: "t".into(), source: identity, partitions: 1, settings: vec![] };
-        target.raw(0).call(request).await.expect("a copy");
-        ok(target, 0, once);
-        ok(source, 0, "topic set t --partitions 2 --config retention.ms=-1");
-        ok(target, 0, once);
-
-        for (partitions, records, why) in
-            [(1, 2, "fewer partitions"), (2, 1, "truncated"), (3, 3, "other records")]
-        {
-            assert_eq!(there.delete_topic("t"), Code::NONE);
-            there.create_topic("t", partitions, &[("retention.ms", "3600000")]);
-            there.producer("t", 0).send(&mut there, &vec!["new"; records]);
-            assert_refused(target, 0, once, why);
-            assert_eq!(shown(target, 0, "topic show t")["settings"]["retention.ms"], "-1");
-            assert_eq!(client(target, &[0]).metadata("t").topics[0].partitions.len(), 2);
-        }
-    }
 
     #[test]
     fn a_copy_that_cannot_continue_says_why() {
@@ -114,7 +138,7 @@ mod long {
         there.producer("t", 0).send(&mut there, &["new"; 9]);
         assert_refused(target, 0, once, "created it again");
         ok(target, 0, "topic delete t");
-        std::thread::scope(|scope| (0..3).for_each(|_| _ = scope.spawn(|| ok(target, 0, once))));
+        thread::scope(|scope| (0..3).for_each(|_| _ = scope.spawn(|| ok(target, 0, once))));
         ok(target, 0, "topic unfollow t");
         let offset = client(target, &[0]).produce("t", 0, batch(&["own"], 0, None));
         assert!(offset.expect("appended") > crate::topics::AFTER_LOSS);

@@ -254,6 +254,11 @@ fn sequence_numbers_that_are_used_again_acknowledge_no_other_batch() {
     };
     let codes = [send("a", 0), send("a", 0), send("a", 5), send("b", 0)];
     assert_eq!(codes, [Code::NONE, Code::NONE, Code::NONE, Code::OUT_OF_ORDER_SEQUENCE_NUMBER]);
+    // Nothing is left to compare with, whether or not another batch follows.
+    super::commands::ok(cluster, 0, "topic trim t --all");
+    assert_eq!(send("b", 0), Code::DUPLICATE_SEQUENCE_NUMBER);
+    super::commands::ok(cluster, 0, "topic write t b b --partition 1");
+    assert_eq!(send("b", 0), Code::DUPLICATE_SEQUENCE_NUMBER);
 
     let writer = Writer::new(kafka, "id");
     let Writer { id, producer_id, producer_epoch } = writer;

@@ -97,8 +97,10 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
         }
         call.add_tickets(request, &mut appends[first_of_request..]).await;
     }
-    let append = |appends| async { map_errors(first.append_checked(appends).await, Refusal::from) };
-    let mut results = on_accepted(appends, append).await.into_iter().zip(record_errors);
+    let append = |appends| async { map_errors(streams.append(appends).await, Refusal::from) };
+    let mut results = on_accepted(appends, append).await;
+    first.check_duplicates(&known, &requests, &mut results).await;
+    let mut results = results.into_iter().zip(record_errors);
     let mut reply = Reply::default();
     for (call, request) in &requests {
         let response = respond(request, &known, now_ms.unwrap_or(-1), &mut results);

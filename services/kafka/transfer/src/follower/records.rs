@@ -12,6 +12,7 @@ use super::{Follower, Mode, Task};
 use crate::failure::{Failure, Result, check, of_status};
 use crate::partition::Step;
 use crate::target::upload;
+use crate::topic::NEEDS_IDS;
 
 const FETCH_BYTES: i32 = 4 << 20;
 const PARTITION_BYTES: i32 = 1 << 20;
@@ -89,37 +90,6 @@ impl Follower {
         Ok(())
     }
 
-    /// Checks that the source continues these partitions of one topic. Copies nothing.
-    pub(super) async fn verify(&self, mut tasks: Vec<Task>) -> Result<()> {
-        tasks.sort_by_key(|it| it.leader.0);
-        for tasks in tasks.chunk_by_mut(|a, b| a.leader.0 == b.leader.0) {
-            self.read_offsets(tasks[0].leader.0, tasks).await?;
-        }
-        for mut task in tasks {
-            let result = self.verify_partition(&mut task).await;
-            result.map_err(|it| it.about(format!("partition {}", task.key.1)))?;
-        }
-        Ok(())
-    }
-
-    async fn verify_partition(&self, task: &mut Task) -> Result<()> {
-        task.failure.take().map_or(Ok(()), Err)?;
-        if task.state.fetch_offset() >= task.state.cursor.end_offset {
-            // The two sides have no batch in common.
-            return Ok(());
-        }
-        let answer = self.fetch(task.leader.0, std::slice::from_ref(task)).await?;
-        // A fault of a later batch must hold up only its own partition, when that is copied.
-        if let Some(partition) = answer.topics.first().and_then(|it| it.partitions.first())
-            && let Err(failure) = task.plan(partition)
-            && !task.state.is_verified
-        {
-            return Err(failure);
-        }
-        let missing = || Failure::transient("the source has not sent the last copied batch");
-        task.state.is_verified.then_some(()).ok_or_else(missing)
-    }
-
     async fn read_offsets(&self, broker: i32, tasks: &mut [Task]) -> Result<()> {
         let starts = self.offsets(broker, tasks, EARLIEST).await?;
         let ends = self.offsets(broker, tasks, LATEST).await?;
@@ -179,8 +149,10 @@ impl Follower {
             ..Default::default()
         };
         // Version 13 names topics by their ids, so it cannot read a re-created topic.
-        let version = if active.iter().all(|it| it.uuid != 0) { 13 } else { 12 };
-        let answer = self.source.call(broker, version, &request).await?;
+        let answer = self.source.call(broker, 13, &request).await?;
+        if answer.topics.iter().any(|it| it.topic_id == 0) {
+            return Err(Failure::permanent(NEEDS_IDS));
+        }
         check(answer.error).map(|()| answer)
     }
 
@@ -189,18 +161,13 @@ impl Follower {
         let answer = self.fetch(broker, tasks).await?;
         let mut found = BTreeMap::new();
         for topic in &answer.topics {
-            found.extend(
-                topic.partitions.iter().map(|it| ((topic.name.clone(), topic.topic_id, it.index as u32), it)),
-            );
+            found.extend(topic.partitions.iter().map(|it| ((topic.topic_id, it.index as u32), it)));
         }
         let mut ranges = Vec::new();
         let mut data = Vec::new();
         let mut cursors = Vec::new();
         for (at, task) in tasks.iter_mut().enumerate().filter(|(_, it)| it.is_active()) {
-            let by_name = found.get(&(task.topic.clone(), 0, task.key.1));
-            let Some(answer) = by_name.or(found.get(&(String::new(), task.uuid, task.key.1))) else {
-                continue;
-            };
+            let Some(answer) = found.get(&(task.uuid, task.key.1)) else { continue };
             match task.plan(answer) {
                 Ok(Some(step)) if ranges.len() < MAX_RANGES && data.len() < FETCH_BYTES as usize => {
                     ranges.push(task.range(&step));

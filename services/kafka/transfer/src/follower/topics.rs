@@ -12,7 +12,7 @@ use super::{Follower, Task};
 use crate::failure::{Failure, Result, check, of_call};
 use crate::partition::{Cursor, Partition};
 use crate::report::{Report, TopicLag};
-use crate::topic::{check_identity, has_ids, identity, is_selected, settings};
+use crate::topic::{NEEDS_IDS, check_identity, identity, is_selected, settings};
 
 const TOPICS_PER_REQUEST: usize = 500;
 const TOPIC_RESOURCE: i8 = 2;
@@ -152,15 +152,10 @@ impl Follower {
         if has_partitions && self.settings.get(name) == Some(&wanted) {
             return Ok(Vec::new());
         }
-        if let Some(copy) = copy.filter(|it| !has_ids(&it.source, topic.topic_id)) {
-            // Without its entry, the topic is checked in each round until it passes.
-            self.settings.remove(name);
-            self.check_records(topic, copy, &wanted).await?;
-        }
         let setting = |(name, value)| pb::TopicSetting { name, value, is_default: false };
         let request = pb::TopicFollowRequest {
             name: name.clone(),
-            source: copy.map_or_else(|| identity(cluster, topic.topic_id), |it| it.source.clone()),
+            source: identity(cluster, topic.topic_id),
             partitions: topic.partitions.len() as u32,
             settings: wanted.clone().into_iter().map(setting).collect(),
         };
@@ -172,23 +167,6 @@ impl Follower {
         }));
         self.settings.insert(name.clone(), wanted);
         Ok(omitted)
-    }
-
-    /// Checks by its records that a topic without an id has not been created again, because the settings of
-    /// another topic could remove records from the copy. `wanted` must have been read before.
-    async fn check_records(
-        &self,
-        topic: &ResponseTopic,
-        copy: &pb::FollowedTopic,
-        wanted: &Settings,
-    ) -> Result<()> {
-        if topic.partitions.len() < copy.partitions.len() {
-            let why = "the source has fewer partitions, so it was created again: delete it here";
-            return Err(Failure::permanent(why));
-        }
-        let mut copied = topic.clone();
-        copied.partitions.retain(|it| (it.index as usize) < copy.partitions.len());
-        self.verify(self.tasks(&copied, copy, Some(wanted))?).await
     }
 
     fn tasks(
@@ -234,5 +212,8 @@ impl Follower {
 
 fn check_topic(cluster: &str, topic: &ResponseTopic, copy: Option<&pb::FollowedTopic>) -> Result<()> {
     check(topic.error)?;
+    if topic.topic_id == 0 {
+        return Err(Failure::permanent(NEEDS_IDS));
+    }
     copy.map_or(Ok(()), |it| check_identity(&it.source, cluster, topic.topic_id).map_err(Failure::permanent))
 }

@@ -28,7 +28,7 @@ fn inherited_settings_are_copied_if_clients_see_them() {
 #[test]
 fn a_copy_belongs_to_one_topic_of_one_cluster() {
     let stored = [identity("c", 5), identity("c", 0), identity("c", 6), identity("d", 5), String::new()];
-    assert_eq!(stored.map(|it| check_identity(&it, "c", 5).is_ok()), [true, true, false, false, false]);
+    assert_eq!(stored.map(|it| check_identity(&it, "c", 5).is_ok()), [true, false, false, false, false]);
     let patterns = ["a".into(), "b.*".into()];
     assert_eq!(["a", "ab", "b.c", "bc"].map(|it| is_selected(&patterns, it)), [true, false, true, false]);
     assert_eq!(["_schemas", "__canary"].map(|it| is_selected(&[], it)), [true, false]);
