@@ -66,8 +66,8 @@ impl Form {
         Form { salt_bytes: (!is_kafkas).then_some(salt.len()), iterations: *iterations }
     }
 
-    /// Returns a salt of this form that depends only on the arguments. A member gives both mechanisms the same
-    /// salt, and other programs do not.
+    /// Returns a salt of this form that depends only on the arguments. A member gives both mechanisms the
+    /// same salt, and other programs do not.
     fn salt(self, key: &[u8], name: &str, mechanism: Mechanism) -> Vec<u8> {
         let scope = if self == Form::OWN { "SCRAM" } else { mechanism.name() };
         let first = Mechanism::Sha256.hmac(key, format!("{scope} salt of {name}").as_bytes());
