@@ -54,11 +54,18 @@ impl Query {
         Ok(self)
     }
 
+    fn register(&self, cx: &Context) -> Result<(), Error> {
+        if self.format == Some(Format::Parquet) {
+            cx.store_types();
+        }
+        self.tables.register(cx)
+    }
+
     /// Runs the queries in this process, and prints their answers, by default as tables. If no query was
     /// given, it reads queries from the standard input.
     pub fn print(self, place: &RunTarget) -> Result<(), quorate_cluster::Error> {
         let cx = place.context(self.query.is_none())?;
-        self.tables.register(&cx)?;
+        self.register(&cx)?;
         let format = self.format.unwrap_or(Format::Table);
         let Some(text) = &self.query else { return prompt(&cx, format) };
         for query in split_statements(text)? {
@@ -125,7 +132,7 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
 /// Builds a job's output from the query's result. Unless the query has a `format`, the output is lines with
 /// tabs between the columns.
 pub fn output(cx: &Context, query: &Query) -> Result<Built, Error> {
-    query.tables.register(cx)?;
+    query.register(cx)?;
     let text = query.query.as_deref().ok_or_else(|| Error::Engine("a job needs a query".into()))?;
     let (lines, step) = (cx.sql_as_text(text), Step::here("save_as_text"));
     let output = match query.format {

@@ -89,6 +89,11 @@ pub async fn cancel(store: &Client, secret: &Secret, id: &str) -> Result<bool, E
         if record.state.has_ended() {
             return Ok(false);
         }
+        if matches!(record.state, State::Committing(_)) {
+            return Err(Error::new(format!(
+                "{id} is publishing its output, so it can no longer be cancelled"
+            )));
+        }
         let entry = Entry::from(kv);
         if Secret::is_in(&entry.value) && !(secret.is_set() && Record::is_signed(id, &entry, secret)) {
             return Err(Error::new(format!("{id} is signed with a secret: give the same {FLAG}")));

@@ -26,6 +26,7 @@ use crate::row::{Row, Text};
 use crate::source::delta::DeltaTable;
 use crate::source::files::{ColumnFiles, FileTable, for_queries};
 use crate::source::list::List;
+use crate::source::ordering::StoresTypes;
 use crate::source::query;
 use crate::source::statement::Client;
 use crate::source::table::{self, Columns, Rows, Table};
@@ -273,6 +274,11 @@ impl Context {
     /// be [prepared](Context::prepare).
     pub fn restrict_to_queries(&self, parameters: Option<Vec<ScalarValue>>) {
         self.0.session.state_ref().write().config_mut().set_extension(Arc::new(Client { parameters }));
+    }
+
+    /// Announces that answers are stored with their types, so that text which may not be ordered is refused.
+    pub fn store_types(&self) {
+        self.0.session.state_ref().write().config_mut().set_extension(Arc::new(StoresTypes));
     }
 
     /// Returns the warnings that were issued since the last call of [`answer`](Context::answer) began. They

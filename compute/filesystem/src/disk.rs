@@ -53,12 +53,14 @@ pub fn matching(pattern: &str) -> io::Result<Matches> {
 /// Skips a link such as `latest.csv` if the file that it leads to is read anyway. One with another extension
 /// may not be, since tables leave out other formats.
 fn skip_links_to_matches(found: &mut Matches) {
-    let files = found.files.iter().filter(|file| !file.path.is_symlink());
-    let files: HashSet<PathBuf> = files.filter_map(|file| file.path.canonicalize().ok()).collect();
+    /// The longest chain of links that Linux follows.
+    const MAX_LINKS: usize = 40;
+    let place = |path: &Path| Some(parent(path).canonicalize().ok()?.join(path.file_name()?));
+    let files: HashSet<PathBuf> = found.files.iter().filter_map(|file| place(&file.path)).collect();
     let links = found.files.extract_if(.., |file| {
-        let is_read =
-            |target: PathBuf| target.extension() == file.path.extension() && files.contains(&target);
-        file.path.is_symlink() && file.path.canonicalize().is_ok_and(is_read)
+        let target = |link: &PathBuf| place(&parent(link).join(link.read_link().ok()?));
+        let mut targets = std::iter::successors(target(&file.path), target).take(MAX_LINKS);
+        targets.any(|target| target.extension() == file.path.extension() && files.contains(&target))
     });
     found.skipped.extend(links.map(|link| link.path));
 }

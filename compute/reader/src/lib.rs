@@ -68,7 +68,7 @@ pub use records::Dialect;
 pub use split::{Split, splits, splits_of};
 pub use tally::Spellings;
 pub use time::TimeForm;
-pub use uses::{Use, check_use};
+pub use uses::{Use, check_stored, check_use};
 
 #[deprecated(since = "0.4.0", note = "renamed to `FileEncoding`")]
 pub type Coding = FileEncoding;

@@ -1,4 +1,4 @@
-//! Decides whether a query may order or compare columns of text that hold numbers or times.
+//! Decides whether a query may order, compare or store columns of text that hold numbers or times.
 
 use crate::advice::{remedy, why_type};
 use crate::layout::ColumnLayout;
@@ -53,4 +53,25 @@ pub fn check_use(how: Use, columns: &[ColumnLayout]) -> Result<(), String> {
         )),
         None => Ok(()),
     }
+}
+
+/// Fails if a file with types would declare text that [`check_use`] refuses to order. No later query could
+/// tell that its type was a guess.
+pub fn check_stored(column: &ColumnLayout) -> Result<(), String> {
+    fn unordered(column: &ColumnLayout) -> Option<&ColumnLayout> {
+        let is_unordered = column.has_numbers_as_text || column.has_dates_as_text;
+        is_unordered.then_some(column).or_else(|| column.fields.iter().find_map(unordered))
+    }
+    let Some(found) = unordered(column) else { return Ok(()) };
+    let name = &column.name;
+    if found.has_dates_as_text {
+        return Err(format!(
+            "the query uses the dates in {name} as text, so the output would declare them as text. The option \
+             type.{name}=date, with dates=day-first or month-first, or type.{name}=text decides that"
+        ));
+    }
+    let as_text =
+        if name.contains('.') { "… || ''".to_owned() } else { format!("The option type.{name}=text") };
+    let cause = why_type(found);
+    Err(format!("{cause}, so the output would declare it as text. {}. {as_text} writes text", remedy(found)))
 }

@@ -1,12 +1,17 @@
 //! Sends requests to the leaders of a topic's partitions, and repeats them while leaders change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use futures::future::join_all;
 use quorate_kafka::Code;
-use quorate_kafka::messages::{fetch, list_offsets, metadata};
+use quorate_kafka::messages::{fetch, list_offsets, list_transactions, metadata};
 use quorate_kafka_client::{Brokers, Failure};
+use quorate_streams::batch;
+use serde::{Deserialize, Serialize};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::committed::Committed;
@@ -25,10 +30,28 @@ const READ_COMMITTED: i8 = 1;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
+/// The sample has the oldest, the middle and the newest records of some partitions.
+const SAMPLE_PARTITIONS: usize = 8;
+const SAMPLE_RECORDS: i64 = 200;
+const SAMPLE_BYTES: i32 = 256 << 10;
+
+/// The records that a query reads of each partition.
+pub type Cut = BTreeMap<i32, Part>;
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Part {
+    pub offsets: Range<i64>,
+    /// Before this offset the broker names the transactions to leave out, and from there on `hidden` does.
+    pub(crate) stable_offset: i64,
+    /// The producer and the offsets of each such transaction.
+    pub(crate) hidden: Vec<(i64, Range<i64>)>,
+}
+
 /// The connections to the brokers of one topic. Errors do not name the topic.
 pub struct Topic<'a> {
     leaders: Leaders,
-    runtime: Runtime,
+    cut: Cut,
+    runtime: Rc<Runtime>,
     is_cancelled: &'a dyn Fn() -> bool,
 }
 
@@ -51,7 +74,17 @@ impl<'a> Topic<'a> {
         let runtime =
             Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
         let leaders = Leaders { brokers, name: name.to_owned(), id, by_partition: BTreeMap::new() };
-        Ok(Topic { leaders, runtime, is_cancelled })
+        Ok(Topic { leaders, cut: Cut::new(), runtime: Rc::new(runtime), is_cancelled })
+    }
+
+    /// Makes fetches return the records of a cut. Without one, they end at the first open transaction.
+    pub fn with_cut(self, cut: Cut) -> Self {
+        Topic { cut, ..self }
+    }
+
+    /// Lets [`ends`](Self::ends) ask this topic together with another one. It must precede the first request.
+    pub(crate) fn share_runtime(&mut self, other: &Self) {
+        self.runtime = other.runtime.clone();
     }
 
     /// Returns the topic's id, which is known after the first request.
@@ -60,26 +93,46 @@ impl<'a> Topic<'a> {
     }
 
     /// Returns the offsets of each partition, up to its first open transaction.
-    pub fn offsets(&mut self) -> Result<BTreeMap<i32, Range<i64>>, String> {
+    pub(crate) fn offsets(&mut self) -> Result<BTreeMap<i32, Range<i64>>, String> {
         self.retry(async |leaders| {
-            let all = |timestamp| BTreeMap::from_iter(leaders.by_partition.keys().map(|it| (*it, timestamp)));
-            let starts = leaders.list_offsets(&all(EARLIEST)).await?;
-            let ends = leaders.list_offsets(&all(LATEST)).await?;
-            if starts.values().chain(ends.values()).any(|offset| *offset < 0) {
-                return Err(Failure::transient("a partition does not know its offsets"));
-            }
-            Ok(starts
-                .into_iter()
-                .zip(ends.into_values())
-                .map(|((at, start), end)| (at, start..end))
-                .collect())
+            let starts = leaders.bounds(EARLIEST, READ_COMMITTED).await?;
+            let ends = leaders.bounds(LATEST, READ_COMMITTED).await?;
+            let range = |((at, start), end): ((i32, i64), i64)| (at, start..end.max(start));
+            Ok(starts.into_iter().zip(ends.into_values()).map(range).collect())
         })
+    }
+
+    /// Returns the high watermarks of topics that share a runtime. All their brokers are asked at once.
+    pub(crate) fn ends(topics: Vec<&mut Self>) -> Vec<Result<BTreeMap<i32, i64>, String>> {
+        let Some(first) = topics.first() else { return vec![] };
+        let requests = topics.iter().map(|topic| topic.leaders.bounds(LATEST, READ_UNCOMMITTED));
+        let answers = first.runtime.block_on(join_all(requests));
+        let repeat =
+            |topic: &mut Self| topic.retry(async |leaders| leaders.bounds(LATEST, READ_UNCOMMITTED).await);
+        topics.into_iter().zip(answers).map(|(topic, answer)| answer.or_else(|_| repeat(topic))).collect()
+    }
+
+    /// Asks the brokers anew for the number of partitions.
+    pub(crate) fn count_partitions(&mut self) -> Result<usize, String> {
+        self.leaders.by_partition.clear();
+        self.retry(async |leaders| Ok(leaders.by_partition.len()))
+    }
+
+    /// Returns producers whose transaction is open and not decided. Those that the user may not describe are
+    /// missing, and so are those of a coordinator that fails.
+    pub(crate) fn ongoing(&self) -> BTreeSet<i64> {
+        let brokers = &self.leaders.brokers;
+        let request =
+            list_transactions::Request { state_filters: vec!["Ongoing".into()], ..Default::default() };
+        let requests = brokers.addresses.keys().map(|broker| brokers.call(*broker, 0, &request));
+        let answers = self.runtime.block_on(join_all(requests)).into_iter().flatten();
+        answers.flat_map(|answer| answer.transaction_states).map(|it| it.producer_id).collect()
     }
 
     /// Returns, for each of these partitions, the offset of the first record with that time or a later one.
     /// It is negative if there is no such record. Times are milliseconds since the Unix epoch.
     pub fn offsets_at(&mut self, times: &BTreeMap<i32, i64>) -> Result<BTreeMap<i32, i64>, String> {
-        self.retry(async |leaders| leaders.list_offsets(times).await)
+        self.retry(async |leaders| leaders.list_offsets(times, READ_UNCOMMITTED).await)
     }
 
     /// Fetches about `max_bytes` from the start of `offsets`, which must not be empty. The result covers at
@@ -90,7 +143,56 @@ impl<'a> Topic<'a> {
         offsets: Range<i64>,
         max_bytes: i32,
     ) -> Result<Committed, String> {
+        let part = self.cut.get(&partition);
+        if let Some(part) = part.filter(|part| offsets.start >= part.stable_offset) {
+            let hidden = part.hidden.iter().filter(|(_, hidden)| hidden.end > offsets.start);
+            let hidden = hidden.map(|(producer, hidden)| (hidden.start, *producer)).collect();
+            return Ok(Committed::new(self.batches(partition, offsets.start, max_bytes)?, hidden, offsets));
+        }
+        let offsets = offsets.start..part.map_or(offsets.end, |part| part.stable_offset.min(offsets.end));
         self.retry(async |leaders| leaders.fetch(partition, offsets.clone(), max_bytes).await)
+    }
+
+    /// Fetches at least one batch from an offset on, also of open and aborted transactions.
+    pub(crate) fn batches(&mut self, partition: i32, offset: i64, max_bytes: i32) -> Result<Bytes, String> {
+        self.retry(async |leaders| {
+            let fetched = leaders.fetch_with(READ_UNCOMMITTED, partition, offset, max_bytes).await;
+            let (data, _) = fetched.map_err(at(partition, offset))?;
+            let has_batch = batch::split(data.clone()).any(|(header, _)| header.end_offset() > offset);
+            if has_batch { Ok(data) } else { Err(at(partition, offset)(no_batch())) }
+        })
+    }
+
+    /// Calls `visit` with a sample of the records, and with further ones until it returns true. `failed`
+    /// converts the errors of requests.
+    pub fn sample<E>(
+        &mut self,
+        mut visit: impl FnMut(i32, &Committed) -> Result<bool, E>,
+        failed: impl Fn(String) -> E,
+    ) -> Result<(), E> {
+        let mut offsets = self.offsets().map_err(&failed)?;
+        offsets.retain(|_, range| !range.is_empty());
+        let mut is_enough = false;
+        for (&partition, range) in offsets.iter().step_by(offsets.len().div_ceil(SAMPLE_PARTITIONS).max(1)) {
+            let mut from = range.start;
+            for spot in [range.start, range.start.midpoint(range.end), range.end - SAMPLE_RECORDS] {
+                let wanted = from.max(spot)..range.end.min(from.max(spot) + SAMPLE_RECORDS);
+                if !wanted.is_empty() {
+                    let records = self.fetch(partition, wanted, SAMPLE_BYTES).map_err(&failed)?;
+                    is_enough = visit(partition, &records)?;
+                    from = records.offsets.end;
+                }
+            }
+        }
+        // All sampled records may have been aborted, or tombstones.
+        for (partition, mut range) in offsets {
+            while !is_enough && !range.is_empty() {
+                let records = self.fetch(partition, range.clone(), SAMPLE_BYTES).map_err(&failed)?;
+                is_enough = visit(partition, &records)?;
+                range.start = records.offsets.end;
+            }
+        }
+        Ok(())
     }
 
     fn retry<T>(&mut self, request: impl AsyncFn(&Leaders) -> Result<T, Failure>) -> Result<T, String> {
@@ -143,23 +245,33 @@ impl Leaders {
         self.by_partition.get(&partition).copied().ok_or_else(incomplete)
     }
 
-    async fn list_offsets(&self, times: &BTreeMap<i32, i64>) -> Result<BTreeMap<i32, i64>, Failure> {
+    async fn bounds(&self, timestamp: i64, isolation_level: i8) -> Result<BTreeMap<i32, i64>, Failure> {
+        let all = BTreeMap::from_iter(self.by_partition.keys().map(|index| (*index, timestamp)));
+        let offsets = self.list_offsets(&all, isolation_level).await?;
+        if offsets.values().any(|offset| *offset < 0) {
+            return Err(Failure::transient("a partition does not know its offsets"));
+        }
+        Ok(offsets)
+    }
+
+    async fn list_offsets(
+        &self,
+        times: &BTreeMap<i32, i64>,
+        isolation_level: i8,
+    ) -> Result<BTreeMap<i32, i64>, Failure> {
         let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
         for (&index, &timestamp) in times {
             let partition = list_offsets::RequestPartition { index, timestamp, ..Default::default() };
             by_leader.entry(self.leader(index)?).or_default().push(partition);
         }
-        let mut offsets = BTreeMap::new();
-        for (leader, partitions) in by_leader {
+        let requests = by_leader.into_iter().map(|(leader, partitions)| async move {
             let topics = vec![list_offsets::RequestTopic { name: self.name.clone(), partitions }];
-            let request = list_offsets::Request {
-                replica_id: -1,
-                isolation_level: READ_COMMITTED,
-                topics,
-                timeout_ms: 0,
-            };
-            let answer = self.brokers.call(leader, 7, &request).await?;
-            for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+            let request = list_offsets::Request { replica_id: -1, isolation_level, topics, timeout_ms: 0 };
+            self.brokers.call(leader, 7, &request).await
+        });
+        let mut offsets = BTreeMap::new();
+        for answer in join_all(requests).await {
+            for partition in answer?.topics.iter().flat_map(|topic| &topic.partitions) {
                 check(partition.error)?;
                 offsets.insert(partition.index, partition.offset);
             }
@@ -168,10 +280,10 @@ impl Leaders {
     }
 
     async fn fetch(&self, index: i32, offsets: Range<i64>, max_bytes: i32) -> Result<Committed, Failure> {
-        let place = format!("partition {index}, offset {}", offsets.start);
+        let place = at(index, offsets.start);
         let fetch = async |isolation_level| {
-            let fetched = self.fetch_with(isolation_level, index, offsets.clone(), max_bytes).await;
-            fetched.map_err(|failure| failure.about(&place))
+            let fetched = self.fetch_with(isolation_level, index, offsets.start, max_bytes).await;
+            fetched.map(|(data, aborted)| Committed::new(data, aborted, offsets.clone())).map_err(&place)
         };
         let committed = fetch(READ_COMMITTED).await?;
         if !committed.offsets.is_empty() {
@@ -180,18 +292,18 @@ impl Leaders {
         // The offsets may end with a gap, behind which a transaction is open. Only its batch shows that.
         match fetch(READ_UNCOMMITTED).await? {
             all if all.first_offset() == offsets.end => Ok(all),
-            _ => Err(Failure::transient("the broker sends no batch in format 2").about(&place)),
+            _ => Err(place(no_batch())),
         }
     }
 
+    /// Returns the batches, and the first offset and the producer of each aborted transaction among them.
     async fn fetch_with(
         &self,
         isolation_level: i8,
         index: i32,
-        offsets: Range<i64>,
+        fetch_offset: i64,
         max_bytes: i32,
-    ) -> Result<Committed, Failure> {
-        let fetch_offset = offsets.start;
+    ) -> Result<(Bytes, Vec<(i64, i64)>), Failure> {
         let partition = fetch::RequestPartition {
             index,
             fetch_offset,
@@ -217,8 +329,16 @@ impl Leaders {
         let aborted =
             partition.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id));
         let data = partition.records.0.first().cloned().unwrap_or_default();
-        Ok(Committed::new(data, aborted.collect(), offsets))
+        Ok((data, aborted.collect()))
     }
+}
+
+fn at(partition: i32, offset: i64) -> impl Fn(Failure) -> Failure {
+    move |failure| failure.about(format!("partition {partition}, offset {offset}"))
+}
+
+fn no_batch() -> Failure {
+    Failure::transient("the broker sends no batch in format 2")
 }
 
 fn incomplete() -> Failure {

@@ -3,6 +3,8 @@
 import json
 import re
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -25,6 +27,11 @@ class Topics(Case):
     def fill(self, records, partitions=1, **settings):
         store().create_topic(self.name, partitions)
         store().produce(self.name, records, **settings)
+
+    def transactional(self, name):
+        producer = store().producer(**{"transactional.id": f"shop.{self.name}.{name}"})
+        producer.init_transactions(SECONDS)
+        return producer
 
     def offsets_read(self, condition):
         plan = self.rows(f"EXPLAIN SELECT n FROM t WHERE {condition}", self.table)
@@ -93,6 +100,63 @@ class Topics(Case):
             self.assertEqual(self.value("SELECT sum(n) FROM t", self.table, f"--partitions={tasks}"), 21)
         producer.commit_transaction(SECONDS)
         until(lambda: self.value("SELECT sum(n) FROM t", self.table) == 53, "the last transaction", SECONDS)
+
+    def test_an_open_transaction_splits_no_other(self):
+        self.fill([{"partition": 0, "value": '{"n":0}', "timestamp": JANUARY_MS}], partitions=2)
+        store().create_topic(f"{self.name}.other")
+        store().produce(f"{self.name}.other", ['{"n":0}'])
+        whole, unfinished = self.transactional("whole"), self.transactional("open")
+
+        def write(producer, n, partition, suffix=""):
+            producer.produce(f"shop.{self.name}{suffix}", json.dumps({"n": n}), partition=partition)
+            producer.flush(SECONDS)
+
+        whole.begin_transaction()
+        unfinished.begin_transaction()
+        for step in (whole, 1, 0), (unfinished, 100, 0), (whole, 2, 0), (whole, 4, 1), (whole, 8, 0, ".other"):
+            write(*step)
+        whole.commit_transaction(SECONDS)
+        whole.begin_transaction()
+        write(whole, 1000, 0)
+        whole.abort_transaction(SECONDS)
+        tables = self.table, f"--table=u=topic:shop.{self.name}.other"
+        query = "SELECT sum(n) FROM (SELECT n FROM t UNION ALL SELECT n FROM u)"
+        for tasks in 1, 10:
+            self.assertEqual(self.value(query, *tables, f"--partitions={tasks}"), 15)
+        self.assertEqual(self.value("SELECT sum(n) FROM t WHERE time > '2026-01-02T00:00:00Z'", self.table), 7)
+        unfinished.commit_transaction(SECONDS)
+        self.assertEqual(self.value(query, *tables), 115)
+
+    def test_no_query_sees_half_a_transfer(self):
+        topics = f"{self.name}.out", f"{self.name}.in"
+        self.variables = store().application("audit")
+        for topic in topics:
+            store().create_topic(topic, 3)
+            store().produce(topic, ['{"n":0}'])
+            store().operate("app", "grant", "audit", "read", f"topic/shop.{topic}")
+        tables = [f"--table={table}=topic:shop.{topic}" for table, topic in zip("tu", topics)]
+        query = "SELECT sum(n) AS total, count(*) AS records FROM (SELECT n FROM t UNION ALL SELECT n FROM u);\n"
+        until(lambda: self.compute("sql", query, *tables).returncode == 0, "the grants", SECONDS)
+        ended = threading.Event()
+
+        def transfer(producer):
+            while not ended.is_set():
+                producer.begin_transaction()
+                for partition in range(3):
+                    for topic, n in zip(topics, (-1, 1)):
+                        producer.produce(f"shop.{topic}", json.dumps({"n": n}), partition=partition)
+                producer.commit_transaction(SECONDS)
+
+        with ThreadPoolExecutor() as pool:
+            transfers = pool.map(transfer, [self.transactional(name) for name in "abc"])
+            try:
+                done = self.compute("sql", "--format=json", *tables, text=query * 10)
+            finally:
+                ended.set()
+            list(transfers)
+        answers = [json.loads(line) for line in done.stdout.splitlines()]
+        self.assertEqual([(it["total"], it["records"] % 6) for it in answers], [(0, 2)] * 10, done.stderr)
+        self.assertGreater(answers[-1]["records"], 2)
 
     def test_conditions_limit_what_is_read(self):
         # The last record of each partition has an early time.

@@ -98,6 +98,8 @@ pub enum Fault {
     LosesAnswerTo(&'static str),
     /// Refuses renames, and answers each copy request with status 200 without making the copy, as S3 may.
     FailsCopies,
+    /// Refuses renames, and answers each request with `If-None-Match` with status 200.
+    IgnoresConditions,
     /// Answers each listing with 403.
     DeniesListings,
     /// Answers each GET of an object with 503 until this instant.
@@ -136,7 +138,12 @@ fn forward(mut client: TcpStream, port: u16, fault: Fault, has_occurred: &Atomic
             )
         };
         match fault {
-            Fault::FailsCopies if text.contains("?renameObject") => answer("501 Not Implemented", "")?,
+            Fault::FailsCopies | Fault::IgnoresConditions if text.contains("?renameObject") => {
+                answer("501 Not Implemented", "")?
+            }
+            Fault::IgnoresConditions if text.contains("if-none-match:") => {
+                answer("200 OK\r\netag: \"0\"", "")?
+            }
             Fault::FailsCopies if text.contains("x-amz-copy-source:") => {
                 // The spaces that keep a long copy's connection alive, and then no result.
                 answer("200 OK", "  ")?;

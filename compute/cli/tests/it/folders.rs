@@ -34,6 +34,8 @@ fn a_link_to_a_file_of_the_table_adds_no_rows() {
     for pattern in ["d", "d/*.csv"] {
         assert_eq!(shell.warned(pattern, SUM, "not read: d/latest.csv"), "x\n3\n");
     }
+    std::os::unix::fs::symlink("b.csv", shell.path("d/c.csv")).unwrap();
+    assert_eq!(shell.warned("d", SUM, "not read: d/c.csv, d/latest.csv"), "x\n3\n");
 }
 
 #[test]

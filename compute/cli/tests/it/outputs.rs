@@ -121,3 +121,29 @@ fn a_dataset_runs_no_statement_that_writes() {
     }
     assert!(!shell.path("a.csv").exists());
 }
+
+#[test]
+fn parquet_does_not_declare_text_that_may_not_be_ordered() {
+    let late = format!("id,price\n{}2,NA\n{0}", "1,9.5\n".repeat(100_000));
+    let shell = Shell::new(&[
+        ("a.csv", "id,price\n1,9.5\n2,100\n3,NA\n"),
+        ("late.csv", &late),
+        ("a.json", "{\"item\":{\"price\":9.5}}\n{\"item\":{\"price\":\"NA\"}}\n"),
+    ]);
+    let cause = "so the output would declare it as text";
+    for file in ["a.csv", "late.csv", "a.json"] {
+        shell.refused(file, "COPY t TO 'out.parquet'", cause);
+        for flag in ["--output=out.parquet", "--format=parquet"] {
+            let said = shell.run(&["sql", "SELECT * FROM t", &format!("--table=t={file}"), flag]);
+            assert!(!said.is_success && said.errors.contains(cause), "{said:?}");
+        }
+        assert!(!shell.path("out.parquet").exists());
+    }
+    shell.answer("a.csv", "COPY (SELECT id, TRY_CAST(price AS DOUBLE) AS price FROM t) TO 'numbers.parquet'");
+    shell.answer("a.csv type.price=text", "COPY t TO 'text.parquet'");
+    assert_eq!(shell.answer("text.parquet", "SELECT min(price) AS m FROM t"), "m\n100\n");
+    for file in ["b.csv", "b.json"] {
+        shell.answer("a.csv", &format!("COPY t TO '{file}'"));
+        shell.refused(file, "SELECT min(price) FROM t", "ordered and compared as text");
+    }
+}

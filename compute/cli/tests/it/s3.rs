@@ -409,6 +409,17 @@ fn a_copy_that_fails_after_its_200_fails_the_job() {
 }
 
 #[test]
+fn a_server_that_ignores_conditions_gets_no_output() {
+    let (mut cluster, bucket) = start();
+    disturb(&mut cluster, Fault::IgnoresConditions);
+    for output in ["s3://data/out/a", "s3://data/out/a.csv"] {
+        let error = cluster.error(&["sql", "SELECT 1", "--output", output]);
+        assert!(error.contains("ignores If-None-Match"), "{error}");
+    }
+    assert!(bucket.names("out").iter().all(|name| name.starts_with('.')));
+}
+
+#[test]
 fn one_object_needs_no_right_to_list() {
     let (mut cluster, bucket) = start();
     bucket.put("in/a", "a\n");

@@ -277,6 +277,7 @@ fn the_next_scheduler_completes_the_keys_of_a_job() {
     record["state"] = json!({ "committing": files });
     cluster.schedulers.clear();
     cluster.store(&["put", key, &record.to_string()]);
+    assert!(cluster.error(&["cancel", "sql-1"]).contains("can no longer be cancelled"));
     cluster.add_scheduler();
     wait_until("the job is done", || cluster.printed(&["jobs"]).contains("sql-1\tdone: 2 records"));
     assert_eq!(cluster.store(&["get", "--prefix", "/out/"]), "/out/a\n1\n/out/b\n2\n");

@@ -14,6 +14,7 @@ use datafusion::execution::TaskContext;
 use parking_lot::RwLock;
 use quorate_filesystem::{Temporary, TemporaryFolder, concurrently, is_in_bucket, size_and_version};
 use quorate_reader::{Depth, FileLayout, Format, Layout, Options, infer};
+use quorate_topics::{Cut, Cuts};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 
@@ -73,6 +74,9 @@ pub trait GrowingTable: Send + Sync {
     /// Returns what stands for the table among the files whose values did not fit their types.
     fn path(&self) -> PathBuf;
 
+    /// Returns the name and the id of the topic.
+    fn name(&self) -> (String, u128);
+
     /// Forgets where the table ended for the last action.
     fn begin_action(&self);
 
@@ -90,6 +94,7 @@ pub struct Inputs {
     mismatched: Mutex<BTreeSet<PathBuf>>,
     tables: Mutex<Vec<Weak<FileLayouts>>>,
     topics: Mutex<Vec<Weak<dyn GrowingTable>>>,
+    cuts: RwLock<Arc<Cuts>>,
     /// The number of [`SampledRead`]s that have begun in this action and have not succeeded.
     sampled_reads: AtomicUsize,
     pub warnings: Arc<Warnings>,
@@ -112,6 +117,7 @@ impl Inputs {
             mismatched: Mutex::default(),
             tables: Mutex::default(),
             topics: Mutex::default(),
+            cuts: RwLock::default(),
             sampled_reads: AtomicUsize::new(0),
             warnings,
         }
@@ -165,6 +171,7 @@ impl Inputs {
     /// Prepares for another action, which sees the records that topics have gained.
     pub fn begin_action(&self) {
         self.sampled_reads.store(0, Ordering::Relaxed);
+        *self.cuts.write() = Arc::default();
         for topic in self.topics() {
             topic.begin_action();
             self.mismatched.lock().unwrap_or_else(PoisonError::into_inner).remove(&topic.path());
@@ -176,6 +183,14 @@ impl Inputs {
         let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
         topics.retain(|topic| topic.strong_count() > 0);
         topics.push(topic);
+    }
+
+    /// Returns the records that the running action reads of a topic.
+    pub async fn cut(&self, name: (String, u128)) -> Result<Cut> {
+        let cuts = self.cuts.read().clone();
+        let all = self.topics().iter().map(|topic| topic.name()).collect();
+        let failed = |cause: String| unreadable(format!("cannot read the topic {cause}"));
+        blocking(move || cuts.of(name, all).map_err(failed)).await
     }
 
     fn topics(&self) -> Vec<Arc<dyn GrowingTable>> {

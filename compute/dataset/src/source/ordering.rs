@@ -13,7 +13,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, LogicalPlan, Operator, cast};
 use datafusion::optimizer::AnalyzerRule;
-use quorate_reader::{ColumnLayout, TimeForm, Use, check_use, remedy, why_type};
+use quorate_reader::{ColumnLayout, TimeForm, Use, check_stored, check_use, remedy, why_type};
 
 use crate::error::unreadable;
 use crate::source::explain::inferred_columns;
@@ -111,6 +111,15 @@ fn check_subquery(outer: &LogicalPlan, expression: &Expr) -> Result<()> {
 
 fn check(how: Use, columns: Vec<ColumnLayout>) -> Result<()> {
     check_use(how, &columns).map_err(unreadable)
+}
+
+/// Marks a session whose answers are stored with their types. It is an extension of its configuration.
+pub struct StoresTypes;
+
+/// Fails if a plan's answer has text that may not be ordered, and is to be stored with that type.
+pub fn check_stored_types(plan: &LogicalPlan) -> Result<()> {
+    let mut columns = (0..plan.schema().fields().len()).flat_map(|at| of_output(plan, at));
+    columns.try_for_each(|column| check_stored(&column)).map_err(unreadable)
 }
 
 /// Fails if versions are compared as numbers, as DataFusion does for `version = 1.10`. It also fails for

@@ -30,7 +30,7 @@ use crate::source::files::{FileTable, is_empty};
 use crate::source::inputs::Inputs;
 use crate::source::literals::keep_digits;
 use crate::source::memory_table::MemoryTable;
-use crate::source::ordering::of_output;
+use crate::source::ordering::{StoresTypes, check_stored_types, of_output};
 use crate::source::set_operations::count_duplicates;
 use crate::source::subqueries::correct_subqueries;
 use crate::source::topic::TopicTable;
@@ -64,6 +64,12 @@ pub async fn logical_plan(session: &SessionContext, query: &str) -> Result<(Logi
     for_each_expression(&mut statement, &mut keep_digits);
     let allowed = copy::take_options(&mut statement)?;
     let plan = Planner::new(session, state, statement).await?.plan().await?;
+    let has_types = |extension: String| extension != "csv" && extension != "json";
+    match if let LogicalPlan::Analyze(analyze) = &plan { &*analyze.input } else { &plan } {
+        LogicalPlan::Copy(copy) if has_types(copy.file_type.get_ext()) => check_stored_types(&copy.input)?,
+        _ if session.copied_config().get_extension::<StoresTypes>().is_some() => check_stored_types(&plan)?,
+        _ => {}
+    }
     Ok((plan, allowed))
 }
 

@@ -1,6 +1,6 @@
 //! Topics as tables for queries.
 //!
-//! The offsets at which a query ends are fixed when it is first planned, and its splits are ranges of
+//! The cuts of all topics are fixed together when a query is first planned, and its splits are ranges of
 //! offsets. So a task that runs again reads the same records.
 //!
 //! | module | what |
@@ -29,7 +29,7 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_optimizer::pruning::PruningPredicate;
 use parking_lot::Mutex;
 use quorate_reader::{ColumnLayout, Options};
-use quorate_topics::{Committed, Record, Topic, count_offsets, without_gaps};
+use quorate_topics::{Committed, Cut, Record, Topic, count_offsets, without_gaps};
 use serde::{Deserialize, Serialize};
 
 use self::columns::{Columns, Inference};
@@ -44,11 +44,6 @@ use crate::source::scan::ScanExec;
 type Offsets = BTreeMap<i32, Range<i64>>;
 
 const FETCH_BYTES: i32 = 4 << 20;
-
-/// The sample has the oldest, the middle and the newest records of some partitions.
-const SAMPLE_PARTITIONS: usize = 8;
-const SAMPLE_RECORDS: i64 = 200;
-const SAMPLE_BYTES: i32 = 256 << 10;
 
 /// Identifies a topic, also among those that have had the same name.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -90,7 +85,7 @@ impl Identity {
 /// What is known about the running action.
 #[derive(Default)]
 struct Action {
-    offsets: Option<Offsets>,
+    cut: Cut,
     /// The ranges that its plans read.
     planned: Vec<(i32, Range<i64>)>,
     /// Whether the columns were inferred from all records in these ranges.
@@ -118,31 +113,12 @@ impl TopicTable {
         let prefers_record = options.prefers_record;
         let mut inference = Inference::new(options).map_err(|cause| topic.failed(cause))?;
         let mut reader = topic.connect(&|| false)?;
-        let mut offsets = reader.offsets().map_err(|cause| topic.failed(cause))?;
+        let add = |partition, records: &Committed| {
+            topic.visit(partition, records, |record| inference.add(&topic, partition, record))?;
+            Ok(inference.has_values())
+        };
+        reader.sample(add, |cause| topic.failed(cause))?;
         topic.id = reader.id();
-        offsets.retain(|_, range| !range.is_empty());
-        for (&partition, range) in offsets.iter().step_by(offsets.len().div_ceil(SAMPLE_PARTITIONS).max(1)) {
-            let mut from = range.start;
-            for spot in [range.start, range.start.midpoint(range.end), range.end - SAMPLE_RECORDS] {
-                let wanted = from.max(spot)..range.end.min(from.max(spot) + SAMPLE_RECORDS);
-                if !wanted.is_empty() {
-                    let records =
-                        reader.fetch(partition, wanted, SAMPLE_BYTES).map_err(|cause| topic.failed(cause))?;
-                    topic.visit(partition, &records, |record| inference.add(&topic, partition, record))?;
-                    from = records.offsets.end;
-                }
-            }
-        }
-        // All sampled records may have been aborted, or tombstones.
-        for (partition, mut range) in offsets {
-            while !inference.has_values() && !range.is_empty() {
-                let records = reader
-                    .fetch(partition, range.clone(), SAMPLE_BYTES)
-                    .map_err(|cause| topic.failed(cause))?;
-                topic.visit(partition, &records, |record| inference.add(&topic, partition, record))?;
-                range.start = records.offsets.end;
-            }
-        }
         let columns = Mutex::new(Arc::new(inference.columns().map_err(|cause| topic.failed(cause))?));
         Ok(TopicTable {
             topic,
@@ -173,6 +149,10 @@ impl GrowingTable for TopicTable {
         self.topic.path()
     }
 
+    fn name(&self) -> (String, u128) {
+        (self.topic.name.clone(), self.topic.id)
+    }
+
     fn begin_action(&self) {
         *self.action.lock() = Action::default();
     }
@@ -180,7 +160,7 @@ impl GrowingTable for TopicTable {
     fn complete(&self) -> Result<()> {
         let topic = &self.topic;
         let mut inference = self.inference.lock();
-        let mut reader = topic.connect(&|| false)?;
+        let mut reader = topic.connect(&|| false)?.with_cut(self.action.lock().cut.clone());
         let mut planned = std::mem::take(&mut self.action.lock().planned);
         planned.sort_by_key(|(partition, range)| (*partition, range.start));
         planned.dedup();
@@ -203,13 +183,12 @@ impl GrowingTable for TopicTable {
 fn wanted_offsets(
     topic: &Identity,
     action: &Mutex<Action>,
+    cut: Cut,
     filter: Option<&PruningPredicate>,
 ) -> Result<Vec<(i32, Range<i64>)>> {
-    let mut reader = topic.connect(&|| false)?;
-    let known = action.lock().offsets.clone();
-    let offsets = known.map_or_else(|| reader.offsets(), Ok).map_err(|cause| topic.failed(cause))?;
-    // Another scan of the same query may have been quicker.
-    let mut offsets = action.lock().offsets.get_or_insert(offsets).clone();
+    let mut offsets: Offsets = cut.iter().map(|(index, part)| (*index, part.offsets.clone())).collect();
+    let mut reader = topic.connect(&|| false)?.with_cut(cut.clone());
+    action.lock().cut = cut;
     if let Some(filter) = filter {
         ranges::narrow(&mut offsets, filter);
         let times = ranges::earliest_times(&offsets, filter);
@@ -264,9 +243,12 @@ impl TableProvider for TopicTable {
         let filter = prune::predicate(state, columns.schema(), filters);
         let topic = self.topic.clone();
         let action = self.action.clone();
-        let offsets = blocking(move || wanted_offsets(&topic, &action, filter.as_ref())).await?;
+        let cut = Inputs::of(&state.task_ctx()).cut(self.name()).await?;
+        let fixed = cut.clone();
+        let offsets = blocking(move || wanted_offsets(&topic, &action, fixed, filter.as_ref())).await?;
         let scan = TopicScan {
             topic: self.topic.clone(),
+            cut,
             columns,
             projection,
             offsets: count_offsets(&offsets).try_into().unwrap_or(u64::MAX),

@@ -10,7 +10,8 @@
 //! is not undone: the other process might be about to declare the output complete.
 //!
 //! A server that does not know RenameObject may mistake the request for a PUT of an empty object, and
-//! answer 200. So the status proves nothing, and support is probed by renaming a throwaway folder.
+//! answer 200. So the status proves nothing, and support is probed by renaming a throwaway folder. A server
+//! may ignore `If-None-Match` in the same way, and is then refused.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -65,6 +66,7 @@ pub fn publish_file(partial: &Location, name: &str, output: &Location) -> io::Re
         return done_before();
     }
     if !can_rename_folders(partial)? {
+        check_conditions(partial)?;
         let reservation = Location::of(&crate::hidden_beside(&output.path(), "partial-reserved")?)?;
         let reservation = reservation.ok_or_else(|| io::Error::other("it is not in a bucket"))?;
         reserve(&reservation, partial.name()).map_err(|error| {
@@ -142,6 +144,7 @@ fn was_renamed(partial: &Location, names: &[Names], output: &Location) -> io::Re
 }
 
 fn by_copying(partial: &Location, names: &[Names], output: &Location) -> io::Result<()> {
+    check_conditions(partial)?;
     reserve(output, partial.name())?;
     let success = output.join(SUCCESS)?;
     match concurrently(names, |(from, to)| copy(&partial.join(from)?, &output.join(to)?)) {
@@ -152,18 +155,35 @@ fn by_copying(partial: &Location, names: &[Names], output: &Location) -> io::Res
     }
 }
 
+/// Fails if the server ignores `If-None-Match`. Two jobs could then both get the reservation of an output.
+fn check_conditions(partial: &Location) -> io::Result<()> {
+    let probe = partial.join(&format!("probe-{}", unique_name()))?;
+    probe.put(vec![])?;
+    if create(&probe, "")? {
+        return Err(io::Error::other(
+            "the server ignores If-None-Match, so two jobs could mix their outputs",
+        ));
+    }
+    Ok(())
+}
+
+/// Creates an object. Returns false if it exists already.
+fn create(object: &Location, content: &str) -> io::Result<bool> {
+    let content = content.to_owned().into();
+    match object
+        .request(|store, key| async move { store.put_opts(&key, content, PutMode::Create.into()).await })
+    {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+        created => created.map(|_| true),
+    }
+}
+
 /// Reserves an output for one `attempt` at a job. Only one attempt can get the reservation. If that attempt
 /// calls this again, the call succeeds again.
 fn reserve(output: &Location, attempt: &str) -> io::Result<()> {
     let started = output.join(STARTED)?;
     if !output.exists()? {
-        let content = attempt.to_owned().into();
-        match started
-            .request(|store, key| async move { store.put_opts(&key, content, PutMode::Create.into()).await })
-        {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-            _ => {}
-        }
+        create(&started, attempt)?;
     }
     let mut owner = vec![];
     match Download::open(started, 0..attempt.len() as u64 + 1, None)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::error::{DataFusionError, Result};
 use quorate_reader::{Misfit, Split};
+use quorate_topics::Cut;
 use serde::{Deserialize, Serialize};
 
 use super::columns::Columns;
@@ -20,6 +21,7 @@ const BATCH_BYTES: usize = 4 << 20;
 #[derive(Debug, Deserialize, Serialize)]
 pub struct TopicScan {
     pub(super) topic: Identity,
+    pub(super) cut: Cut,
     pub(super) columns: Arc<Columns>,
     pub(super) projection: Vec<usize>,
     /// The number of offsets in all splits.
@@ -63,7 +65,7 @@ impl Scan for TopicScan {
 
     fn read(&self, splits: Vec<Split>, task: &ScanTask) -> Result<()> {
         let is_cancelled = || task.is_cancelled();
-        let mut reader = self.topic.connect(&is_cancelled)?;
+        let mut reader = self.topic.connect(&is_cancelled)?.with_cut(self.cut.clone());
         let mut rows = Rows::new(&self.columns, &self.projection, self.schema()?);
         for Split { file, from, to } in splits {
             let partition = file as i32;
