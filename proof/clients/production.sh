@@ -30,9 +30,9 @@ kafka() {
 
 seven_commands() {
     local at token
-    start 1 quorate init --data-dir m1 --address 10.0.0.1 --zone z1
-    eventually grep -q '^quorate join' 1.log
-    token=$(awk '/^quorate join/ { print $3 }' 1.log)
+    start 1 quorate init --data-dir m1 --address 10.0.0.1 --zone z1 --set listen-metrics-urls=http://127.0.0.1:2381
+    eventually grep -q '| quorate join' 1.log
+    token=$(awk '/ quorate join --data-dir/ { print $2 }' 1.log)
     for at in 2 3 4 5; do start $at quorate join "$token" --data-dir m$at --address 10.0.0.$at --zone z$at; done
     eventually has_voters 5 with m1/admin.env quorate
     with m1/admin.env quorate app create shop >shop.env

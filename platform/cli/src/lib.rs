@@ -105,7 +105,7 @@ pub fn not_done(time: Duration) -> ClientError {
 /// The flag of the commands that can take replicas away.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct Force {
-    /// Proceed even if data would become unavailable or have too few replicas
+    /// Proceed even if data would be lost, become unavailable, or have too few replicas
     #[arg(long)]
     pub force: bool,
 }

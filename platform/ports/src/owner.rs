@@ -19,8 +19,9 @@ const IPPROTO_TCP: u8 = 6;
 /// The size of `nlmsghdr` and `inet_diag_req_v2`.
 const REQUEST_BYTES: u32 = 72;
 
-/// The offsets of the message's type, and of `idiag_uid` and `idiag_inode`, in an answer.
+/// The offsets of the message's type, and of `idiag_dport`, `idiag_uid` and `idiag_inode`, in an answer.
 const TYPE_AT: usize = 4;
+const REMOTE_PORT_AT: usize = 22;
 const USER_AT: usize = 80;
 const INODE_AT: usize = 84;
 
@@ -32,14 +33,17 @@ pub(crate) enum Direction {
     Dialled,
 }
 
-/// Checks that the other end belongs to this process's user or to root, if it is on loopback.
+/// Checks that the other end belongs to this process's user or to root, if either end is on loopback.
 ///
 /// # Errors
 /// Fails if it belongs to another user, or if the kernel does not name one.
 pub(crate) fn check(socket: &TcpStream, direction: Direction) -> io::Result<()> {
-    let ours = socket.local_addr()?;
-    let theirs = socket.peer_addr()?;
-    if !theirs.ip().to_canonical().is_loopback() {
+    check_ends(socket.local_addr()?, socket.peer_addr()?, direction)
+}
+
+fn check_ends(ours: SocketAddr, theirs: SocketAddr, direction: Direction) -> io::Result<()> {
+    // A process can dial loopback from any address of its machine.
+    if ![ours, theirs].iter().any(|end| end.ip().to_canonical().is_loopback()) {
         return Ok(());
     }
     // A dialled socket has no owner until it is accepted. No connection has port 0, so the kernel finds the
@@ -64,7 +68,10 @@ fn owner(local: SocketAddr, remote: SocketAddr) -> io::Result<u32> {
     let length = kernel.read(&mut answer)?;
     let answer = &answer[..length];
     let number = |at: usize| answer.get(at..)?.first_chunk().copied().map(u32::from_ne_bytes);
-    let is_found = answer.get(TYPE_AT..).is_some_and(|it| it.starts_with(&SOCK_DIAG_BY_FAMILY.to_ne_bytes()));
+    let has = |at: usize, bytes: [u8; 2]| answer.get(at..).is_some_and(|it| it.starts_with(&bytes));
+    // Without such a connection, the kernel answers with a listener at `local`.
+    let is_found =
+        has(TYPE_AT, SOCK_DIAG_BY_FAMILY.to_ne_bytes()) && has(REMOTE_PORT_AT, remote.port().to_be_bytes());
     // A socket that was closed has no inode, and would count as root's.
     let is_open = number(INODE_AT).is_some_and(|inode| inode != 0);
     number(USER_AT).filter(|_| is_found && is_open).ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -112,5 +119,15 @@ mod tests {
         check(&accepted, Direction::Accepted).expect("the dialler is ours");
         drop(dialled);
         assert!(check(&accepted, Direction::Accepted).is_err());
+    }
+
+    #[test]
+    fn an_end_that_is_not_found_fails_whatever_its_address() {
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let [ours, other] = listeners.each_ref().map(|it| it.local_addr().expect("an address"));
+        // These are only looked up. Nothing is sent to them.
+        for theirs in [SocketAddr::from(([192, 0, 2, 1], other.port())), other] {
+            assert!(check_ends(ours, theirs, Direction::Accepted).is_err(), "{theirs}");
+        }
     }
 }

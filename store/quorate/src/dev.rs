@@ -75,6 +75,10 @@ pub(crate) struct Dev {
     /// Use TLS: generate certificates, and require a certificate from every client and peer
     #[arg(long)]
     tls: bool,
+    /// Let every user of this machine act as a node, past all logins. For a sandbox whose kernel does not
+    /// name the owners of sockets
+    #[arg(long)]
+    private_peer_network: bool,
     /// Keyspaces (separate sets of keys) to create in addition to `default`, separated by commas
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     keyspaces: Vec<String>,
@@ -216,8 +220,7 @@ impl Dev {
             },
             listen_peer_urls: vec![peer(at)],
             initial_advertise_peer_urls: vec![peer(at)],
-            // Its key for S3 is public anyway, and a sandbox's kernel may not name the owners of sockets.
-            has_private_peer_network: true,
+            has_private_peer_network: self.private_peer_network,
             initial_cluster: cluster.clone(),
             initial_cluster_token: "quorate-dev".into(),
             protocol: self.protocol,
@@ -380,6 +383,7 @@ mod tests {
             advertise_kafka_url: None,
             aws_env: false,
             tls: false,
+            private_peer_network: false,
             keyspaces: Vec::new(),
             data_dir: None,
             log_level: Level::Warn,

@@ -7,8 +7,8 @@
 //! 3. An outdated member that finds itself in the record has applied the change. Once the requests that it
 //!    has admitted before have expired, it ends its own record.
 //!
-//! Below level 8 there is no such record, so only the first step is taken. The command still fails if the
-//! members that do not confirm are a quorum of a group.
+//! Below level 8 there is no such record, so only the first step is taken, and the command fails unless all
+//! members confirm.
 //!
 //! Leases would bound how stale a member can be, but every group would then stop with the first one.
 
@@ -95,6 +95,11 @@ pub enum NotInEffect {
          It will be when one of these members returns: {members}. If they are lost, see `quorate recover`"
     )]
     Groups { groups: String, members: String },
+    #[error(
+        "the change is made, but is not yet in effect at {members}. It will be as each catches up; members can be \
+         left out until then only from level 8 on"
+    )]
+    Members { members: String },
 }
 
 impl Cluster {
@@ -108,7 +113,8 @@ impl Cluster {
         self: &Arc<Self>,
         concerned: Vec<(&str, &DirectoryEntry)>,
     ) -> Result<(), NotInEffect> {
-        let outdated = match self.node.level.get() {
+        let level = self.node.level.get();
+        let outdated = match level {
             levels::OUTDATED_MEMBERS.. => {
                 // The change is made, so this task goes on even if the caller gives up.
                 let task = self.node.runtime.spawn(Arc::clone(self).confirm_or_bar());
@@ -118,17 +124,17 @@ impl Cluster {
             // No other member can confirm, so only those that do not answer at all count.
             _ => self.await_members().await.into_iter().filter(|member| !self.can_ask(*member)).collect(),
         };
-        let is_open = |(name, entry): &(&str, &DirectoryEntry)| {
-            GroupKind::of(name).has_consensus() && entry.may_commit_among(&outdated)
-        };
-        let open = Vec::from_iter(concerned.into_iter().filter(is_open).map(|(name, _)| name));
+        let table = self.members();
+        let members = Vec::from_iter(outdated.iter().map(|member| table.name_of(*member))).join(", ");
+        let concerned = concerned.iter().filter(|(name, _)| GroupKind::of(name).has_consensus());
+        let are_barred = level >= levels::OUTDATED_MEMBERS || outdated.is_empty();
+        let is_closed = are_barred || concerned.clone().next().is_none();
+        let open = Vec::from_iter(concerned.filter(|(_, it)| it.may_commit_among(&outdated)).map(|it| it.0));
         let groups = match open[..] {
-            [] => return Ok(()),
+            [] => return is_closed.then_some(()).ok_or(NotInEffect::Members { members }),
             [only] => only.to_owned(),
             [first, ..] => format!("{first} and {} more groups", open.len() - 1),
         };
-        let table = self.members();
-        let members = Vec::from_iter(outdated.iter().map(|member| table.name_of(*member))).join(", ");
         Err(NotInEffect::Groups { groups, members })
     }
 

@@ -3,11 +3,14 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_api::proto::etcdserverpb::{AuthenticateRequest, RangeRequest, WatchCreateRequest};
+use quorate_api::metadata::ADMIN_TOKEN;
+use quorate_api::proto::etcdserverpb::{
+    AuthenticateRequest, RangeRequest, SnapshotRequest, WatchCreateRequest,
+};
 use quorate_api::proto::quorate::LogOutRequest;
 use quorate_harness::proxy::Proxies;
 use quorate_harness::raw::{self, Raw, Watching};
-use quorate_harness::{Cluster, Setup, TIMEOUT, run_async, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, cluster, run_async, wait_until};
 
 use crate::common::{program, setup};
 use crate::files::outages::said;
@@ -74,9 +77,9 @@ fn a_deletion_during_an_upgrade_fails_while_the_keyspace_may_still_take_writes()
     let directory = tempfile::tempdir().expect("a directory");
     let mut cluster =
         Cluster::start(Setup { level: Some(7), ..Setup::new(program_of(&release, directory.path()), 3) });
-    for name in ["confirmed", "unconfirmed"] {
+    for (name, member) in [("confirmed", "m2"), ("unconfirmed", "m2"), ("elsewhere", "m1")] {
         cluster.retry(&[0], &["keyspace", "create", name, "--replicas=1"], TIMEOUT);
-        cluster.retry(&[0], &["keyspace", "move", name, "m2"], TIMEOUT);
+        cluster.retry(&[0], &["keyspace", "move", name, member], TIMEOUT);
     }
     cluster.stop(0);
     cluster.set_binary(0, program().as_ref());
@@ -86,9 +89,11 @@ fn a_deletion_during_an_upgrade_fails_while_the_keyspace_may_still_take_writes()
 
     cluster.kill(2);
     cluster.await_write(&[0]);
-    let output =
-        cluster.run(&[0], &["keyspace", "delete", "unconfirmed", "--force", "--command-timeout=30s"]);
-    assert!(!output.status.success() && said(&output).contains("is not yet in effect"), "{output:?}");
+    for (name, place) in [("unconfirmed", "for unconfirmed"), ("elsewhere", "at m2")] {
+        let output = cluster.run(&[0], &["keyspace", "delete", name, "--force", "--command-timeout=30s"]);
+        let is_named = said(&output).contains(&format!("is not yet in effect {place}"));
+        assert!(!output.status.success() && is_named, "{output:?}");
+    }
 }
 
 #[test]
@@ -149,10 +154,11 @@ async fn log_in(member: &Raw, name: &str) -> String {
 }
 
 #[test]
-fn a_member_that_is_cut_off_serves_stale_reads_only_to_root() {
+fn a_member_that_is_cut_off_serves_only_a_snapshot_and_only_for_its_admin_token() {
     let network = with_users();
+    network.retry(0, "user grant-role ann root --user root:root");
     run_async(async {
-        let member = network.cluster.raw(2);
+        let member = raw::stranger(&network.cluster.endpoint(2));
         let root = log_in(&member, "root").await;
         let ann = log_in(&member, "ann").await;
         let stale = || RangeRequest { serializable: true, ..raw::range("a", "") };
@@ -167,6 +173,11 @@ fn a_member_that_is_cut_off_serves_stale_reads_only_to_root() {
             .expect("a majority confirms it");
         for keyspace in &keyspaces {
             let deleted = keyspace.with_token(&ann);
+            let saved = deleted.with("quorate-consistency", "any").receive(&SnapshotRequest {}).await;
+            assert!(
+                saved.is_err_and(|refusal| refusal.message().contains("--admin-token-file")),
+                "she saves it"
+            );
             deleted.call(stale()).await.expect_err("she is deleted");
             for level in ["any", "session=1", "bounded=3600000"] {
                 deleted.with("quorate-consistency", level).call(raw::range("a", "")).await.expect_err(level);
@@ -175,7 +186,8 @@ fn a_member_that_is_cut_off_serves_stale_reads_only_to_root() {
             let opened =
                 tokio::time::timeout(Duration::from_millis(500), Watching::open(&deleted, history)).await;
             assert!(opened.is_err(), "she watches the past");
-            assert_eq!(keyspace.with_token(&root).call(stale()).await.expect("a rescue").count, 1);
+            let operator = keyspace.with_token(&root).with(ADMIN_TOKEN, cluster::ADMIN_TOKEN);
+            operator.with("quorate-consistency", "any").receive(&SnapshotRequest {}).await.expect("a rescue");
         }
     });
 }

@@ -141,6 +141,22 @@ fn a_command_ends_if_its_holder_and_its_parent_are_both_killed() {
 }
 
 #[test]
+fn a_job_ends_if_the_processes_that_show_its_command_are_killed() {
+    let cluster = start(1);
+    let holder = Holder::start(&cluster, 3, STUBBORN);
+    let shows_command = |id: &Pid| {
+        std::fs::read_to_string(format!("/proc/{}/cmdline", id.as_raw_pid()))
+            .is_ok_and(|it| it.contains(STUBBORN))
+    };
+    // A stopped holder cannot react before it is killed, too.
+    holder.lock.signal(Signal::STOP);
+    for id in [holder.parent, holder.job[0], holder.group()].into_iter().filter(shows_command) {
+        _ = kill_process(id, Signal::KILL);
+    }
+    holder.assert_ends_before_its_successor(&cluster);
+}
+
+#[test]
 fn signals_reach_the_whole_job() {
     let cluster = start(1);
     // A shell's background commands ignore SIGINT.

@@ -207,6 +207,18 @@ async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     follower.stop();
 }
 
+/// A client may have renewed its lease just before the source was closed.
+#[test]
+fn leases_are_renewed_once_more_when_the_clients_move() {
+    let [old, new] = [0, 1].map(|_| start(1));
+    old.ok(0, &["lease", "grant", "600"]);
+    old.ok(0, &["put", "k", "v"]);
+    ok(&["follow", "--from", &old.endpoint(0), "--to", &new.endpoint(0), "--switch"]);
+    let metrics = quorate_harness::cluster::metrics(&new.endpoint(0)).expect("metrics");
+    // The first renewal follows the load of the snapshot.
+    assert!(metrics.contains("etcd_debugging_lease_renewed_total 2\n"), "{metrics}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_granted_again_does_not_expire_too_early_at_the_target() {
     let [old, new] = [0, 1].map(|_| start(1));

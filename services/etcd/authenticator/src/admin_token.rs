@@ -1,7 +1,7 @@
 //! The member's admin token: a secret in a file, which stands for `root` while authentication is off.
 //!
 //! It is not replicated, so it is valid only at the members that read the same file. Once authentication is
-//! on it counts for nothing, and so opens nothing on the disk of a removed member.
+//! on it replaces no login, and so opens nothing on the disk of a removed member.
 
 use std::fs::DirBuilder;
 use std::io::{self, ErrorKind, Write};

@@ -58,7 +58,7 @@ impl Token {
 async fn create(context: &Context, ttl_seconds: u64) -> Result<(), ClientError> {
     let pb::JoinTokenCreateResponse { token, id } =
         context.client.write(&pb::JoinTokenCreateRequest { ttl_seconds }).await?;
-    let line = format!("quorate join {token} --data-dir DIR --address HOST");
+    let line = format!("echo {token} | quorate join --data-dir DIR --address HOST");
     let json = json!({ "token": token, "id": id, "ttl_seconds": ttl_seconds, "command": line });
     context.output.show(&json, line + "\n")
 }

@@ -237,7 +237,7 @@ const TABLE: &[Flag] = &[
         "force-new-cluster",
         Bool,
         "false",
-        "once, when most members are lost for good: keep the data, and be the only member",
+        "once, when most members are lost for good: be the only member; what only others had is lost",
     ),
     honoured(
         "surviving-members",
@@ -310,7 +310,7 @@ const TABLE: &[Flag] = &[
         "private-peer-network",
         Bool,
         "false",
-        "only members reach the peer ports: ask for no certificate",
+        "only members reach the peer ports: admit everybody there, past all logins",
     ),
     honoured("peer-auto-tls", Bool, "false", "make a certificate for peers, which they cannot verify"),
     honoured(

@@ -69,7 +69,7 @@ impl Init {
             eprintln!(
                 "Within an hour, run this on each other machine. The token gives full control of the cluster."
             );
-            writeln!(std::io::stdout(), "quorate join {token} --data-dir DIR --address HOST")?;
+            writeln!(std::io::stdout(), "echo {token} | quorate join --data-dir DIR --address HOST")?;
         }
         Ok(())
     }

@@ -4,8 +4,9 @@
 //! the fingerprint in the token. It shows the token only on a second connection, which that authority has
 //! verified.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, IsTerminal};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use quorate_api::ApiError;
@@ -31,11 +32,12 @@ const OWN_TOKEN_SECONDS: u64 = 3600;
 /// It writes a configuration, and then serves. Run again, it only serves.
 #[derive(Debug, clap::Args)]
 pub struct Join {
-    /// What `quorate init` or `quorate token` has printed. With --authority-key, the addresses of members
-    /// instead, separated by commas
-    #[arg(required_unless_present = "token_file", conflicts_with = "token_file")]
+    /// What `quorate init` or `quorate token` has printed. Other users of the machine can read it here, so
+    /// leave it out, and write it to standard input. With --authority-key, the addresses of members instead,
+    /// separated by commas
+    #[arg(conflicts_with = "token_file")]
     token: Option<String>,
-    /// Read the token from this file, which other processes cannot see as they can a command line
+    /// Read the token from this file
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     #[command(flatten)]
@@ -46,10 +48,22 @@ pub struct Join {
     /// How long to wait for the cluster to answer, and for --token-file to appear
     #[arg(long, default_value = "1m", value_name = "TIME", value_parser = duration)]
     wait: Duration,
+    /// The first line of standard input, once it has been read.
+    #[arg(skip)]
+    input: OnceLock<String>,
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
     parse_duration(text).ok_or("write a duration such as 30s")
+}
+
+/// Without any input, the token is empty, and is refused as such.
+fn read_token() -> String {
+    let input = std::io::stdin();
+    if input.is_terminal() {
+        eprint!("Token: ");
+    }
+    input.lines().next().and_then(|line| line.ok()).unwrap_or_default()
 }
 
 fn is_temporary(error: &(dyn std::error::Error + 'static)) -> bool {
@@ -174,7 +188,7 @@ impl Join {
         let text = match &self.token_file {
             Some(path) => std::fs::read_to_string(path)
                 .map_err(|error| ClientError::Io { what: path.display().to_string(), error })?,
-            None => self.token.clone().unwrap_or_default(),
+            None => self.token.as_ref().unwrap_or_else(|| self.input.get_or_init(read_token)).clone(),
         };
         match (text.parse::<JoinToken>(), self.machine.own_authority()?) {
             (Err(_), Some(authority)) => {

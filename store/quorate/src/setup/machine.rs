@@ -17,7 +17,6 @@ use super::settings::Settings;
 
 pub const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
-const METRICS_PORT: u16 = 2381;
 
 #[derive(Debug, clap::Args)]
 pub struct Machine {
@@ -141,7 +140,6 @@ impl Machine {
     /// Returns the settings that all members have, then what `add` sets, and then those of `--set`.
     pub fn settings(&self, add: impl FnOnce(&mut Settings)) -> Settings {
         let listen = self.listen.or(self.address.parse().ok()).unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        let loopback = if listen.is_loopback() { listen } else { Ipv4Addr::LOCALHOST.into() };
         let mut settings = Settings::default();
         settings.set(
             "This member, and where the others and the clients reach it.",
@@ -158,9 +156,9 @@ impl Machine {
             settings.set("", port.flag, Url::https(listen.to_string(), port.usual));
         }
         settings.set(
-            "Metrics need no credentials on this port, and name what all applications own.",
+            "Such as http://127.0.0.1:2381. Metrics need no login there, and name what all applications own.",
             "listen-metrics-urls",
-            Url::http(loopback.to_string(), METRICS_PORT),
+            "",
         );
         settings.set(
             "The member issues and renews its certificates itself.",

@@ -1,9 +1,12 @@
 //! Builds the TLS settings of the member's ports from the configuration.
 
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::time::Duration;
+
 use quorate_node::ports::Listener;
 use quorate_tls::{Allowed, Client, KeyPair, Server, ServerSettings, issue};
 
-use super::error::StartError;
+use super::error::{StartError, io};
 use quorate_config::{Config, Tls, Url};
 use quorate_node::peers::stream::PeerTls;
 
@@ -56,6 +59,9 @@ pub fn for_peers(config: &Config) -> Result<PeerTls, StartError> {
     let (tls, policy) = (&config.peer_tls, &config.tls_policy);
     let is_listening = config.listen_peer_urls.iter().any(Url::is_secure);
     let checks_owner = !config.has_closed_peer_port();
+    if checks_owner && config.initial_cluster.len() > 1 {
+        check_own_connection().map_err(io("this machine cannot tell which user a peer runs as"))?;
+    }
     let mut dialled = config.initial_cluster.iter().flat_map(|(_, urls)| urls);
     if !is_listening && !tls.is_set() && !dialled.any(Url::is_secure) {
         return Ok(PeerTls { checks_owner, ..PeerTls::default() });
@@ -70,6 +76,13 @@ pub fn for_peers(config: &Config) -> Result<PeerTls, StartError> {
         checks_address: !tls.skips_address_check,
         needs_member_host: is_listening && tls.trusted_ca_file.is_some() && tls.allowed == Allowed::Anyone,
     })
+}
+
+/// Fails if the kernel does not name the owners of sockets. The members would wait for each other for ever.
+fn check_own_connection() -> std::io::Result<()> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let socket = TcpStream::connect(listener.local_addr()?)?;
+    PeerTls { checks_owner: true, ..PeerTls::default() }.connect(socket, None, Duration::ZERO).map(drop)
 }
 
 fn warn_of_weak_suites(config: &Config) {

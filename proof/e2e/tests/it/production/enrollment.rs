@@ -45,7 +45,8 @@ fn a_machine_is_set_up_once_and_bad_tokens_are_refused_with_their_cause() {
     assert_fails(first.run("token --ttl 169h"), "168h");
     first.await_voters(1);
 
-    second.set_up(&format!("join {token}")).expect("set up");
+    assert_fails(second.set_up("join"), "not a token");
+    second.set_up_as_printed(&first.ok("token")).expect("set up");
     // A member that has not started costs no majority.
     first.ok("put greeting again");
     second.start(&format!("join {expired}"));

@@ -4,8 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::process::{Command, Stdio};
 
 use quorate_harness::cluster::bare;
-use quorate_harness::dial::Dialer;
-use quorate_harness::{TIMEOUT, process};
+use quorate_harness::process;
 use quorate_tls::KeyPair;
 use serde_json::{Value, json};
 
@@ -37,8 +36,7 @@ fn finish(command: &mut Command) -> Result<String> {
 
 /// Returns the token in the line that `init` and `token` print.
 pub fn token_of(line: &str) -> String {
-    let rest = line.trim().strip_prefix("quorate join ");
-    rest.and_then(|rest| rest.strip_suffix(" --data-dir DIR --address HOST")).expect(line).into()
+    line.split(' ').find(|word| word.starts_with("Q1.")).expect(line).into()
 }
 
 /// Starts a cluster, and waits until all members vote. The flags are for `init`.
@@ -85,6 +83,16 @@ impl Machine {
     /// Runs `init` or `join` with `--no-start`.
     pub fn set_up(&self, line: &str) -> Result<String> {
         finish(self.setup_command(line).arg("--no-start"))
+    }
+
+    /// Runs the line that `init` or `token` has printed in a shell, with `--no-start`.
+    pub fn set_up_as_printed(&self, line: &str) -> Result<String> {
+        let (token, join) = line.trim().split_once(" | quorate ").expect("no token among the arguments");
+        let join = join.replace("DIR", &self.path("")).replace("HOST", &self.address.to_string());
+        finish(
+            bare("sh".as_ref())
+                .args(["-c", &format!("{token} | {} {join} {SETTINGS} --no-start", program())]),
+        )
     }
 
     fn launch(&mut self, line: &str) {
@@ -176,8 +184,10 @@ impl Machine {
     }
 
     pub fn metrics(&self) -> String {
-        let dialer = Dialer { address: (self.address, 2381).into(), tls: None, timeout: TIMEOUT };
-        dialer.get("/metrics").expect("metrics")
+        let (status, text) =
+            self.port(CLIENT_PORT).presenting(self.certificate("admin")).http("GET /metrics", &[], "");
+        assert_eq!(status, 200, "{text}");
+        text
     }
 
     /// Waits until the cluster has this many members, and all of them vote.

@@ -156,9 +156,7 @@ fn only_listed_routes_are_open_to_strangers_and_other_applications() {
     assert!(findings.is_empty(), "{}", findings.join("\n"));
     shop.assert_has(&KINDS, &[ENTRY]);
     assert!(is_leak(&machine.metrics()));
-    assert!(is_leak(
-        &common.clone().presenting(machine.certificate("admin")).http("GET /metrics", &[], "").1
-    ));
+    assert!(std::net::TcpStream::connect((machine.address, 2381)).is_err(), "metrics need no login");
     other_origins_are_refused(&[common.clone(), shop.port(Kind::Keyspace)]);
     the_same_requests_serve_the_owner(&common, &shop);
 }

@@ -13,7 +13,7 @@ use quorate_tls::rustls::{ClientConnection, StreamOwned};
 use quorate_tls::{Client, ClientSettings};
 
 use super::office::{Office, channel};
-use crate::common::setup;
+use crate::common::{Process, free_ports, quorate, setup};
 
 /// Starts three members whose peer URLs have `https`.
 fn three(client_scheme: &'static str, flags: Vec<String>) -> Cluster {
@@ -142,9 +142,24 @@ fn a_member_with_tls_sends_nothing_to_a_peer_url_with_http() {
 
 #[test]
 fn a_peer_port_without_certificates_answers_no_other_user_of_the_machine() {
-    const NOBODY: u32 = 65_534;
     let cluster = Cluster::start(setup(1));
-    let script = format!("exec 3<>/dev/tcp/127.0.0.1/{}; cat >&3; head -c 1 <&3", cluster.peer_port(0));
+    assert_answers_no_other_user(cluster.peer_port(0));
+}
+
+#[test]
+fn a_peer_port_of_dev_answers_no_other_user_of_the_machine() {
+    let home = tempfile::tempdir().expect("a directory");
+    let port = free_ports(3);
+    let mut dev = Process::start(
+        quorate().args(["dev", "--client-port", &port.to_string(), "--data-dir"]).arg(home.path()),
+    );
+    dev.prints("Ctrl-C ends it.");
+    assert_answers_no_other_user(port + 1);
+}
+
+fn assert_answers_no_other_user(port: u16) {
+    const NOBODY: u32 = 65_534;
+    let script = format!("exec 3<>/dev/tcp/127.0.0.1/{port}; cat >&3; head -c 1 <&3");
     let is_answered = |user: u32| {
         let mut command = Command::new("bash");
         command.args(["-c", &script]).current_dir("/").uid(user).stdin(Stdio::piped()).stdout(Stdio::piped());

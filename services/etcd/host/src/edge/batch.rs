@@ -248,7 +248,7 @@ impl<R: Reply> Batch<R> {
             return call.reply.send(Err(ApiError::TooManyRequests.into()));
         }
         if read.is_serializable()
-            && let Err(error) = self.group.check_stale_read(&call.principal)
+            && let Err(error) = self.group.check_stale_read()
         {
             return call.reply.send(Err(error.into()));
         }

@@ -95,9 +95,6 @@ impl pb::access_server::Access for Service {
         let change = Command::Keyspace(DirectoryChange::CloseKeyspaces(closed));
         caller.as_node().cluster.wait_for_level(&change).await;
         caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
-        let cluster = &caller.as_node().cluster;
-        let can_bar = cluster.node.level.get() >= levels::OUTDATED_MEMBERS;
-        let unconfirmed = if can_bar { Vec::new() } else { cluster.await_members().await };
-        Ok(Response::new(pb::KeyspaceAccessSetResponse { unconfirmed }))
+        Ok(Response::new(pb::KeyspaceAccessSetResponse::default()))
     }
 }

@@ -33,7 +33,7 @@ impl Caller<'_> {
             Operation::Read(read) => {
                 let (served, may_be_old) = self.prepare(&read, consistency).await?;
                 if may_be_old || matches!(consistency, Some(Consistency::Bounded(_))) {
-                    group.check_stale_read(self.principal()?)?;
+                    group.check_stale_read()?;
                 }
                 let locks = (!may_be_old).then(LockWait::default);
                 (

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use quorate_api::ApiError;
 use quorate_api::convert::alarm::alarm_kind;
+use quorate_api::metadata::ADMIN_TOKEN;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION, downgrade_target};
 use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Outcome};
@@ -21,6 +22,8 @@ const MOVE_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_milli
 
 const MAY_BE_OLD: &str = "this member cannot confirm that it has all acknowledged writes; `quorate snapshot \
     save --consistency any` saves what it has";
+const MAY_BE_WITHDRAWN: &str = "quorate: this member is cut off, and cannot confirm the caller's rights: add \
+    --admin-token-file with the admin token of a member that has a replica, and ask that member";
 
 impl Caller<'_> {
     fn status(&self) -> pb::StatusResponse {
@@ -212,9 +215,15 @@ impl pb::maintenance_server::Maintenance for Service {
         &self,
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let consistency = Consistency::of(request.metadata().as_ref())?;
+        let consistency = Consistency::of(request.metadata().as_ref())?.unwrap_or(Consistency::Linearizable);
+        let token = request.metadata().get(ADMIN_TOKEN).cloned();
         let (caller, _) = self.admit(request)?;
-        match caller.reach(consistency.unwrap_or(Consistency::Linearizable)).await {
+        // The last replica must be rescued somehow. Who has the token can also read the member's disk.
+        let is_rescue = token.is_some_and(|it| caller.as_node().shared.admin_token.is_valid(it.as_bytes()));
+        if !is_rescue && !matches!(consistency, Consistency::Linearizable | Consistency::Lease) {
+            caller.as_node().check_stale_read().map_err(|_| Status::failed_precondition(MAY_BE_WITHDRAWN))?;
+        }
+        match caller.reach(consistency).await {
             Ok(_) => Ok(Response::new(snapshot::begin(caller.as_node(), recheck(&caller, caller.as_node())))),
             Err(error) if caller.as_node().replica.is_diverged() || error == ApiError::Corrupt => {
                 Err(ApiError::Corrupt.into())

@@ -222,7 +222,7 @@ fn take(
     request: pb::WatchRequest,
 ) -> Option<pb::WatchRequest> {
     if matches!(&request.request_union, Some(RequestUnion::CreateRequest(it)) if it.start_revision > 0)
-        && client.credentials.identify(group).is_ok_and(|it| group.check_stale_read(&it).is_err())
+        && group.check_stale_read().is_err()
     {
         return Some(request);
     }

@@ -134,16 +134,11 @@ impl KeyspaceReplica {
     }
 
     /// Admits a read that no leader confirms. A member that is cut off may have missed the withdrawal
-    /// of the caller's right. It still serves `root`, who must be able to rescue the last replica.
-    pub fn check_stale_read(&self, principal: &Principal) -> Result<(), ApiError> {
+    /// of the caller's right, even if that is the role `root`.
+    pub fn check_stale_read(&self) -> Result<(), ApiError> {
         let issuer = self.issuer();
-        if !issuer.authenticator.is_enabled()
-            || self.replica.is_in_contact()
-            || issuer.replica.is_in_contact()
-        {
-            return Ok(());
-        }
-        self.users().check(principal, Auth::check_root).map_err(|_| ApiError::NoLeader)
+        let is_cut_off = || !self.replica.is_in_contact() && !issuer.replica.is_in_contact();
+        if issuer.authenticator.is_enabled() && is_cut_off() { Err(ApiError::NoLeader) } else { Ok(()) }
     }
 
     /// Identifies a caller. `credentials` is not called if the keyspace requires no authentication.

@@ -332,10 +332,19 @@ impl Leases {
         Ok(())
     }
 
+    /// Gives every lease its whole time to live, which a client that has just renewed it counts on.
+    pub(super) async fn renew_all(&self) -> Result<(), ClientError> {
+        self.renew_where(|_| true).await
+    }
+
     /// Renews the target cluster's leases that are due.
     async fn renew(&self) -> Result<(), ClientError> {
         let now = Instant::now();
-        let due = self.ids_where(|_, lease| lease.due <= now && lease.state != State::Revoking);
+        self.renew_where(|lease| lease.due <= now).await
+    }
+
+    async fn renew_where(&self, is_due: impl Fn(&Lease) -> bool) -> Result<(), ClientError> {
+        let due = self.ids_where(|_, lease| is_due(lease) && lease.state != State::Revoking);
         for batch in due.chunks(BATCH) {
             self.renew_batch(batch).await?;
         }

@@ -101,7 +101,7 @@ pub(super) async fn switch(
             leases.correct_ttls().await?;
             check_users(source, target).await?;
             if revision(source).await? == last {
-                return Ok(last);
+                return leases.renew_all().await.map(|()| last);
             }
         }
     };

@@ -2,10 +2,11 @@
 //! pass to another holder.
 //!
 //! It is a process of its own because `quorate lock` may be killed or stopped. It knows no cluster: each
-//! renewal sends it a later [`Term`] through a pipe. It has a session and a name of its own, so signals to
-//! the job or to all processes named `quorate` miss it. If it is killed itself, `quorate lock` ends the
-//! job. If both are killed, the kernel kills the command. It cannot do so for the command's descendants
-//! without a PID namespace, which needs privileges and would change what the command sees.
+//! renewal sends it a later [`Term`] through a pipe. It has a session and a name of its own, and its command
+//! line lacks the command. So signals to the job, and to all processes that match `quorate` or the command,
+//! miss it. If it is killed itself, `quorate lock` ends the job. If both are killed, the kernel kills the
+//! command. It cannot do so for the command's descendants without a PID namespace, which needs privileges and
+//! would change what the command sees.
 //!
 //! | event | the command and its descendants get |
 //! |---|---|
@@ -47,6 +48,11 @@ const OWN_PROGRAM: &str = "/proc/self/exe";
 /// A term is two numbers of microseconds. A pipe never splits so short a write.
 const TERM_BYTES: usize = 16;
 
+/// Returns the name of the variable in which the guard gets a word of the command.
+fn word_variable(at: usize) -> String {
+    format!("LOCK_GUARD_WORD_{at}")
+}
+
 /// The end of the pipe that `quorate lock` has.
 pub(super) struct Terms(PipeWriter);
 
@@ -78,11 +84,12 @@ pub(super) fn spawn(
     let mut terms = Terms(writer);
     terms.send(term);
     let mut guard = Command::new(OWN_PROGRAM);
-    guard.arg0(NAME).arg(format!("/proc/self/fd/{}", reader.as_raw_fd())).args(words).envs(variables);
+    guard.arg0(NAME).arg(format!("/proc/self/fd/{}", reader.as_raw_fd())).envs(variables);
+    guard.envs(words.iter().enumerate().map(|(at, word)| (word_variable(at), word)));
     Ok((guard.spawn()?, terms))
 }
 
-/// Runs the guard. `words` are the path of the pipe, and the command. Returns the command's exit code, or 1.
+/// Runs the guard. Its only argument is the path of the pipe. Returns the command's exit code, or 1.
 pub fn main(words: &[OsString]) -> u8 {
     if let [flag, guard, program, arguments @ ..] = words
         && flag == CHILD_OF
@@ -91,14 +98,16 @@ pub fn main(words: &[OsString]) -> u8 {
         eprintln!("quorate: {}: {error}", program.display());
         return 1;
     }
-    let [terms, program, arguments @ ..] = words else {
+    let command = Vec::from_iter((0..).map(word_variable).map_while(std::env::var_os));
+    let ([terms], Some(program)) = (words, command.first()) else {
         eprintln!("{NAME} is a part of `quorate lock`");
         return 2;
     };
     let run = async {
         let terms = pipe::OpenOptions::new().open_receiver(terms)?;
         let mut child = Command::new(OWN_PROGRAM);
-        child.arg0(NAME).arg(CHILD_OF).arg(std::process::id().to_string()).arg(program).args(arguments);
+        child.arg0(NAME).arg(CHILD_OF).arg(std::process::id().to_string()).args(&command);
+        (0..command.len()).for_each(|at| _ = child.env_remove(word_variable(at)));
         supervise(&mut child, terms).await
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
