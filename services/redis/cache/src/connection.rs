@@ -118,8 +118,6 @@ impl Connection {
     pub fn wants_input(&self) -> bool {
         let buffered = self.framer.buffered();
         match self.is_authenticated() {
-            // Many clients read no reply until they have written their whole pipeline.
-            _ if self.is_winding_down => true,
             _ if self.is_closed || self.is_abandoned => false,
             true if buffered < PAUSE_INPUT_BYTES || self.requests.is_empty() || self.is_paused() => true,
             // Keep reading, because only the end of its input shows that a blocked client has left.

@@ -36,8 +36,6 @@ pub struct Lane {
     pub is_settled: bool,
     /// The shard has left the topology.
     pub is_retired: bool,
-    /// The shard has been one of this node's while the client listened to it.
-    pub has_been_own: bool,
     /// When the shard began to decline the first part.
     pub declined_since_ms: Option<u64>,
     /// When a declined part is offered again.

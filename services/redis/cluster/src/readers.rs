@@ -7,10 +7,11 @@
 //! The client has read its map on another connection, perhaps at a member that has restarted since. So all
 //! members share and store this table, by *program*: an IP address together with the name of a library.
 //!
-//! A program may have several processes, which look alike. Once it has read maps with different masters, any
-//! of its connections may belong to a process with an older one. The first master of each map is that map's
-//! *guard*, which every such process asks. A guard admits a connection only after it has refused the program,
-//! and the program has then read the current map.
+//! A program may have several processes, which look alike. A connection is *told* when it is refused, or
+//! reads the map itself; its process then takes a new map. So a node admits a connection if its program has
+//! read the current map and no other, either ever or since that connection was told.
+//!
+//! A retry on a new connection is refused again, because it looks like the first request of another process.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -21,80 +22,61 @@ const MAX_PROGRAMS: usize = 16_384;
 /// Stands for all programs that the table does not list, once it has been full.
 const EVICTED: u64 = 0;
 
-/// For how long after a refusal the request may be repeated on a new connection. redis-py closes the
-/// connections to the node from which it reads its map.
-const PASS_MS: u64 = 2_000;
-
 /// Identifies a map by its ranges and their masters.
 pub type MapId = u64;
 
 /// Stands for a map that never counts as current, such as that of a client that has followed a redirection.
 pub(crate) const PATCHED: MapId = 0;
 
-/// Stands for several sets of masters.
-pub(crate) const MIXED: u64 = 0;
+/// The number of changes that this member's table has had.
+pub(crate) type Tick = u64;
 
-/// Describes one map, or all that a program has read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// What members tell each other about a program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
     /// The last map.
     pub map: MapId,
-    /// A hash of the masters' addresses.
-    pub masters: u64,
-    /// A bit for each guard, which its address selects.
-    pub guards: u64,
+    /// The program has read other maps before.
+    pub is_mixed: bool,
 }
 
-impl Reading {
-    fn after(self, earlier: Option<Reading>) -> Reading {
-        let Some(earlier) = earlier else { return self };
-        let masters = if self.masters == earlier.masters { self.masters } else { MIXED };
-        Reading { masters, guards: self.guards | earlier.guards, ..self }
-    }
-}
-
-/// What a connection has shown since the map last changed.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Proof {
-    #[default]
-    None,
-    /// It was refused when its program had read so many maps.
-    Refused(u64),
-    Current,
-}
-
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 struct Program {
-    reading: Reading,
-    /// The key in `by_age`.
-    age: u64,
-    reads: u64,
-    /// The recent refusals at this node that no read has followed, and those that one has.
-    refusals: u32,
-    passes: u32,
-    refused_ms: u64,
+    map: MapId,
+    /// When it has last read `map`. This is its key in `by_age`.
+    read_at: Tick,
+    /// When it may last have read another map.
+    other_at: Option<Tick>,
+}
+
+impl Program {
+    fn reading(self) -> Reading {
+        Reading { map: self.map, is_mixed: self.other_at.is_some() }
+    }
 }
 
 #[derive(Debug, Default)]
 pub struct Readers {
     programs: BTreeMap<u64, Program>,
-    by_age: BTreeMap<u64, u64>,
+    by_age: BTreeMap<Tick, u64>,
+    now: Tick,
     has_changed: bool,
 }
 
 impl Readers {
-    pub(crate) fn get(&self, program: u64) -> Option<Reading> {
-        self.programs.get(&program).or_else(|| self.programs.get(&EVICTED)).map(|it| it.reading)
+    pub(crate) fn now(&self) -> Tick {
+        self.now
+    }
+
+    pub(crate) fn last_map(&self, program: u64) -> Option<MapId> {
+        self.get(program).map(|it| it.map)
     }
 
     /// Notes that a program has just read a map, or has followed a redirection.
-    pub fn record(&mut self, program: u64, reading: Reading) {
-        let entry = self.set(program, reading.after(self.get(program)));
-        if reading.map != PATCHED {
-            entry.reads += 1;
-            entry.passes = entry.passes.saturating_add(entry.refusals.min(1));
-            entry.refusals = entry.refusals.saturating_sub(1);
-        }
+    pub fn record(&mut self, program: u64, map: MapId) {
+        let other_at =
+            self.get(program).and_then(|it| if it.map == map { it.other_at } else { Some(it.read_at) });
+        self.set(program, map, other_at);
         self.evict();
     }
 
@@ -106,17 +88,17 @@ impl Readers {
     }
 
     /// Assumes that all programs with the IP address of this one have only the `current` map.
-    pub fn forget(&mut self, program: u64, current: Reading) {
+    pub fn forget(&mut self, program: u64, current: MapId) {
         let libraries = u64::from(u32::MAX);
         let neighbors = self.programs.range(program & !libraries..=program | libraries);
         for program in Vec::from_iter(neighbors.map(|(program, _)| *program).chain([program])) {
-            self.set(program, current);
+            self.set(program, current, None);
         }
         self.evict();
     }
 
     pub fn all(&self) -> Vec<(u64, Reading)> {
-        self.by_age.values().filter_map(|program| Some((*program, self.get(*program)?))).collect()
+        self.by_age.values().filter_map(|program| Some((*program, self.get(*program)?.reading()))).collect()
     }
 
     /// Returns true if [`all`](Self::all) has other readings than at the last call.
@@ -124,51 +106,33 @@ impl Readers {
         core::mem::take(&mut self.has_changed)
     }
 
-    /// Returns true if a connection's process has the `current` map. `guard` is the bit of this node.
-    pub(crate) fn admit(
-        &mut self,
-        program: u64,
-        current: MapId,
-        guard: u64,
-        proof: &mut Proof,
-        now_ms: u64,
-    ) -> bool {
-        let Some(reading) = self.get(program) else { return true };
-        if reading.map != current || reading.masters != MIXED || reading.guards & guard == 0 {
-            return reading.map == current;
-        }
-        let Some(entry) = self.programs.get_mut(&program) else { return false };
-        let has_pass = entry.passes > 0 && now_ms < entry.refused_ms + PASS_MS;
-        entry.passes = entry.passes.saturating_sub(1);
-        if has_pass || matches!(*proof, Proof::Refused(reads) if reads < entry.reads) {
-            *proof = Proof::Current;
-        }
-        *proof == Proof::Current
+    /// Returns true if the process of a connection has the `current` map, or none.
+    pub(crate) fn is_current(&self, program: u64, current: MapId, told_at: Option<Tick>) -> bool {
+        let Some(Program { map, read_at, other_at }) = self.get(program) else { return true };
+        map == current
+            && other_at.is_none_or(|other_at| told_at.is_some_and(|at| (other_at..read_at).contains(&at)))
     }
 
-    pub(crate) fn refuse(&mut self, program: u64, now_ms: u64) -> Proof {
-        let Some(entry) = self.programs.get_mut(&program) else { return Proof::Refused(0) };
-        if now_ms >= core::mem::replace(&mut entry.refused_ms, now_ms) + PASS_MS {
-            entry.refusals = 0;
-            entry.passes = 0;
-        }
-        entry.refusals = entry.refusals.saturating_add(1);
-        Proof::Refused(entry.reads)
+    fn get(&self, program: u64) -> Option<Program> {
+        self.programs.get(&program).or_else(|| self.programs.get(&EVICTED)).copied()
     }
 
     fn combine(&mut self, program: u64, reading: Reading) {
-        let own = self.programs.get(&program).map(|it| it.reading);
-        let map = if own.is_none_or(|own| own.map == reading.map) { reading.map } else { PATCHED };
-        self.set(program, Reading { map, ..reading }.after(own));
+        let own = self.programs.get(&program).map_or(reading, |it| it.reading());
+        let is_mixed = own.is_mixed || own != reading;
+        let map = if own.map == reading.map { reading.map } else { PATCHED };
+        self.set(program, map, is_mixed.then_some(self.now + 1));
     }
 
-    fn set(&mut self, program: u64, reading: Reading) -> &mut Program {
-        let age = self.by_age.last_key_value().map_or(0, |(age, _)| *age) + 1;
-        let entry = self.programs.entry(program).or_default();
-        self.by_age.remove(&core::mem::replace(&mut entry.age, age));
-        self.by_age.insert(age, program);
-        self.has_changed |= core::mem::replace(&mut entry.reading, reading) != reading;
-        entry
+    fn set(&mut self, program: u64, map: MapId, other_at: Option<Tick>) {
+        self.now += 1;
+        let new = Program { map, read_at: self.now, other_at };
+        let old = self.programs.insert(program, new);
+        if let Some(old) = old {
+            self.by_age.remove(&old.read_at);
+        }
+        self.by_age.insert(self.now, program);
+        self.has_changed |= old.map(Program::reading) != Some(new.reading());
     }
 
     fn evict(&mut self) {
@@ -176,7 +140,7 @@ impl Readers {
             && let Some((_, program)) = self.by_age.pop_first()
             && let Some(oldest) = self.programs.remove(&program)
         {
-            self.combine(EVICTED, oldest.reading);
+            self.combine(EVICTED, oldest.reading());
         }
     }
 }

@@ -10,7 +10,7 @@ mod sessions;
 mod several;
 mod transactions;
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::task::Poll;
@@ -23,7 +23,7 @@ use quorate_resp::Framer;
 use crate::frames::error;
 use crate::lane::Lane;
 use crate::output::Output;
-use crate::readers::{MapId, Proof, Readers, Reading};
+use crate::readers::{MapId, Readers, Tick};
 use crate::round::{Finish, Round, Shape};
 use crate::topology::{ShardId, Topology};
 use maps::MapEvent;
@@ -60,12 +60,12 @@ pub trait Host {
     fn visit_readers(&mut self, _visit: &mut dyn FnMut(&mut Readers)) {}
 
     /// Calls [`Readers::record`] at all members.
-    fn record_map(&mut self, program: u64, reading: Reading) {
-        self.visit_readers(&mut |readers| readers.record(program, reading));
+    fn record_map(&mut self, program: u64, map: MapId) {
+        self.visit_readers(&mut |readers| readers.record(program, map));
     }
 
     /// Calls [`Readers::forget`] at all members.
-    fn forget_maps(&mut self, program: u64, current: Reading) {
+    fn forget_maps(&mut self, program: u64, current: MapId) {
         self.visit_readers(&mut |readers| readers.forget(program, current));
     }
 }
@@ -143,8 +143,8 @@ pub struct Router {
     provisional_login: Option<Bytes>,
     /// A shard at which the client has subscriptions.
     subscribed_at: Option<ShardId>,
-    /// The shards that the subscriptions leave out, because they were down.
-    skipped_shards: BTreeSet<ShardId>,
+    /// Slots have left this node while the client listened.
+    has_lost_slots: bool,
     is_reconciled: bool,
     transaction: Option<Transaction>,
     watch: Option<Watch>,
@@ -152,9 +152,8 @@ pub struct Router {
     caching: Option<Bytes>,
     /// The shard of the last `SCAN`, and when that was planned.
     scanned: Option<(ShardId, u64)>,
-    /// The map that the client has read on this connection.
-    read_map: Option<MapId>,
-    map_proof: Proof,
+    /// When the client was last [told](Readers) the map, or to read it.
+    told_at: Option<Tick>,
     map_event: Option<MapEvent>,
     pops: Pops,
     muting: Muting,
@@ -174,7 +173,7 @@ pub struct Router {
     is_closing: bool,
     /// The client gets no further output.
     is_abandoned: bool,
-    /// The router is closing, and discards the client's input.
+    /// The router is closing, and keeps only the replies.
     is_winding_down: bool,
     is_congested: bool,
 }
@@ -197,14 +196,13 @@ impl Router {
             is_probed: false,
             provisional_login: None,
             subscribed_at: None,
-            skipped_shards: BTreeSet::new(),
+            has_lost_slots: false,
             is_reconciled: true,
             transaction: None,
             watch: None,
             caching: None,
             scanned: None,
-            read_map: None,
-            map_proof: Proof::None,
+            told_at: None,
             map_event: None,
             pops: Pops::default(),
             muting: Muting::default(),
@@ -232,8 +230,7 @@ impl Router {
     pub fn wants_input(&self) -> bool {
         let buffered = self.framer.buffered();
         match self.is_authenticated() {
-            _ if self.has_input_ended => false,
-            _ if self.is_closing => self.is_winding_down,
+            _ if self.has_input_ended || self.is_closing => false,
             // Many clients write a whole pipeline before they read. And only the end of its input shows that
             // a blocked client has left.
             true => buffered < PAUSE_BYTES || self.is_idle() || self.is_paused() || self.round.can_block,
@@ -322,13 +319,9 @@ impl Router {
         if !self.identity.is_provisional() {
             self.home = topology.home();
         }
-        for lane in &mut self.lanes {
-            lane.is_retired = topology.owner(lane.shard).is_none();
-            lane.has_been_own |= lane.connection.gets_pushes() && self.topology.is_own(lane.shard);
-        }
-        if topology.reading != self.topology.reading {
-            self.map_proof = Proof::None;
-        }
+        self.lanes.iter_mut().for_each(|lane| lane.is_retired = topology.owner(lane.shard).is_none());
+        self.has_lost_slots |= self.lanes.iter().any(|lane| lane.connection.gets_pushes())
+            && topology.has_lost_slots(&self.topology);
         self.topology = topology;
         self.is_reconciled = false;
         self.on_leaders_changed();
@@ -347,9 +340,6 @@ impl Router {
 
     pub fn poll(&mut self, host: &mut dyn Host, now_ms: u64) -> Status {
         self.now_ms = now_ms;
-        if self.is_winding_down {
-            self.framer = Framer::default();
-        }
         if core::mem::take(&mut self.is_share_due) {
             host.share();
         }

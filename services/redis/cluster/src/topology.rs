@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::RangeInclusive;
 
-use crate::readers::{MIXED, PATCHED, Reading};
+use crate::readers::{MapId, PATCHED};
 
 /// How long a request waits for a shard. Once a shard has had no leader for so long, requests fail at once.
 pub(crate) const TIMEOUT_MS: u64 = 7_000;
@@ -30,17 +30,6 @@ pub struct Node {
     pub host: String,
     pub port: u16,
     pub has_tls: bool,
-}
-
-impl Node {
-    /// Clients know a node by its address, which a new member may inherit.
-    fn address_hash(&self) -> u64 {
-        self.host.bytes().map(u64::from).chain([self.port.into()]).fold(u64::MAX, mix)
-    }
-
-    fn guard(&self) -> u64 {
-        1 << (self.address_hash() % u64::from(u64::BITS))
-    }
 }
 
 fn mix(hash: u64, word: u64) -> u64 {
@@ -82,7 +71,7 @@ pub struct Layout {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Topology {
     pub layout: Layout,
-    pub(crate) reading: Reading,
+    pub(crate) map: MapId,
     /// The node at which each shard is listed.
     owners: BTreeMap<ShardId, u64>,
     /// The master of each node that is listed as a replica.
@@ -122,26 +111,14 @@ impl Topology {
         }
         let redirects = layout.ranges.iter().map(|(_, shard)| leaders.get(shard).copied()).collect();
         let masters = choose_masters(&layout, &owners);
-        let reading = Reading::default();
         let topology =
-            Topology { layout, reading, owners, masters, redirects, leaderless_since_ms, led_until_ms };
-        Topology { reading: topology.read(), ..topology }
+            Topology { layout, map: PATCHED, owners, masters, redirects, leaderless_since_ms, led_until_ms };
+        Topology { map: topology.identify_map(), ..topology }
     }
 
-    /// Describes the map that clients are told.
-    fn read(&self) -> Reading {
-        let ranges = self.listed_ranges();
-        let map = ranges.iter().flat_map(|(range, at)| [u64::from(*range.end()), *at]).fold(u64::MAX, mix);
-        let masters = self.layout.nodes.iter().filter(|node| self.master_of(node.member) == node.member);
-        Reading {
-            map: map.max(PATCHED + 1),
-            masters: masters.clone().map(Node::address_hash).fold(u64::MAX, mix).max(MIXED + 1),
-            guards: masters.map(Node::guard).next().unwrap_or(u64::MAX),
-        }
-    }
-
-    pub(crate) fn own_guard(&self) -> u64 {
-        self.layout.nodes.iter().find(|node| node.member == self.layout.member).map_or(u64::MAX, Node::guard)
+    fn identify_map(&self) -> MapId {
+        let words = self.listed_ranges().into_iter().flat_map(|(range, at)| [u64::from(*range.end()), at]);
+        words.fold(u64::MAX, mix).max(PATCHED + 1)
     }
 
     fn range_index(&self, slot: u16) -> usize {
@@ -191,6 +168,13 @@ impl Topology {
         self.owner(shard) == Some(self.own_master())
     }
 
+    /// Returns true if this node, or its master, lacks a slot that it had in `previous`.
+    pub(crate) fn has_lost_slots(&self, previous: &Topology) -> bool {
+        let ranges = previous.layout.ranges.iter().chain(&self.layout.ranges);
+        let mut slots = ranges.map(|(range, _)| *range.start());
+        slots.any(|slot| previous.is_own(previous.shard_of(slot)) && !self.is_own(self.shard_of(slot)))
+    }
+
     pub(crate) fn slot_count(&self, shard: ShardId) -> usize {
         self.layout.ranges.iter().filter(|(_, id)| *id == shard).map(|(range, _)| range.len()).sum()
     }
@@ -203,10 +187,19 @@ impl Topology {
         self.leaderless_since_ms.get(&shard).is_some_and(|since_ms| since_ms + TIMEOUT_MS <= now_ms)
     }
 
-    /// Returns the best shard for requests that any shard can answer: one that this member leads.
+    /// Returns the best shard for requests that any shard can answer: one that this member leads. It should
+    /// have slots, because the subscribers at other members may not listen to a shard that comes or goes.
     pub(crate) fn home(&self) -> ShardId {
         let own = self.layout.member;
-        let cost = |it: &&Shard| (it.leader != Some(own), it.leader.is_none(), !it.replicas.contains(&own));
+        let with_slots = BTreeSet::from_iter(self.layout.ranges.iter().map(|(_, shard)| *shard));
+        let cost = |it: &&Shard| {
+            (
+                it.leader.is_none(),
+                !with_slots.contains(&it.id),
+                it.leader != Some(own),
+                !it.replicas.contains(&own),
+            )
+        };
         self.layout.shards.iter().min_by_key(cost).map_or(self.layout.first, |shard| shard.id)
     }
 

@@ -23,7 +23,7 @@ use quorate_protocol::codec::Malformed;
 use quorate_resp::{Reply, split_request};
 use quorate_table::{DATABASES, Edit, Eviction, SYSTEM, Table, Type};
 
-use crate::channels::Channels;
+use crate::channels::{Channels, Topic};
 use crate::contract::{Answer, ClientId, Conditions, Outgoing, Postponed, Response};
 use crate::database::{Backlog, Class, Counters, Database, IS_OPEN, LARGE_REPLY_BYTES};
 use crate::environment::Environment;
@@ -255,7 +255,9 @@ impl Engine {
         let has_skipped_epoch = self.epoch.saturating_sub(client.bookmark.epoch) > 1;
         self.db.begin_call(Conditions { may_take_long: false, ..self.db.conditions });
         let has_gap = client.can_miss_messages() && (self.db.has_published || has_skipped_epoch);
-        let must_close = has_gap || self.is_revoked(&client) || self.has_foreign_channel(&client);
+        let is_monitor = !client.subscriptions(Topic::Monitor).is_empty();
+        let must_close =
+            has_gap || is_monitor || self.is_revoked(&client) || self.has_foreign_channel(&client);
         let missed = if must_close { None } else { self.missed_events(&client) };
         if missed.is_none() {
             client.tracking = None;
@@ -444,7 +446,7 @@ impl Engine {
             closes: client.closes,
             reads_locally: self.reads_of(client) != Reads::Linearizable,
             is_large_read: false,
-            has_expiring_pop: self.db.has_expiring_pop,
+            has_expiring_pop: self.db.has_expiring_pop.get(),
         })
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Plain pops are undone if their replies are never written. Nothing else can be: a transaction or script
 //! would be left without a part, and a key that `GETDEL` has taken, or that expires, would return for good.
-//! Those replies are *owed*, and a member keeps them for as long as their client is connected.
+//! Those replies are *owed*, and a member keeps them until their client leaves or the member stops.
 //!
 //! A reply that has been written only in part counts as unwritten, since no client can parse it.
 
@@ -225,7 +225,8 @@ impl Pops {
     }
 
     /// Returns the requests with which an operator undoes the pops. They must be executed in this order.
-    pub fn into_returns(self) -> Vec<Bytes> {
+    /// Each gets a unique id, so that it can be repeated.
+    pub fn into_returns(self, mut new_id: impl FnMut() -> u64) -> Vec<Bytes> {
         let mut batches: BTreeMap<_, Vec<(usize, Words)>> = BTreeMap::new();
         for pop in self.unwritten.into_iter().rev() {
             let target = (pop.db, pop.inverse);
@@ -243,7 +244,9 @@ impl Pops {
         }
         let mut requests = Vec::new();
         for (((db, inverse), key), batches) in batches {
-            requests.extend(batches.into_iter().map(|(_, words)| encode_return(db, inverse, &key, &words)));
+            for (_, words) in batches {
+                requests.push(encode_return(new_id(), db, inverse, &key, &words));
+            }
         }
         requests
     }
@@ -256,7 +259,8 @@ fn breaks_pairing(args: &[&[u8]]) -> bool {
         || is(args[0], "client") && args.get(1).is_some_and(|word| is(word, "reply"))
 }
 
-fn encode_return(db: Db, inverse: Inverse, key: &[u8], words: &[Vec<u8>]) -> Bytes {
+fn encode_return(id: u64, db: Db, inverse: Inverse, key: &[u8], words: &[Vec<u8>]) -> Bytes {
+    let id = Decimal::new(id.cast_signed());
     let db = Decimal::new(db.into());
     let name = match inverse {
         Inverse::PushLeft => "LPUSH",
@@ -264,7 +268,7 @@ fn encode_return(db: Db, inverse: Inverse, key: &[u8], words: &[Vec<u8>]) -> Byt
         Inverse::AddToSet => "SADD",
         Inverse::AddToSortedSet => "ZADD",
     };
-    let mut args = Vec::from([&b"TRANSFER"[..], &b"RETURN"[..], &db[..], name.as_bytes(), key]);
+    let mut args = Vec::from([&b"TRANSFER"[..], &b"RETURN"[..], &id[..], &db[..], name.as_bytes(), key]);
     // A member that has been added again keeps its newer score.
     args.extend((inverse == Inverse::AddToSortedSet).then_some(&b"NX"[..]));
     args.extend(words.iter().map(Vec::as_slice));

@@ -26,7 +26,7 @@ pub(super) struct ShardFlags {
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     pub shards: Option<u32>,
     /// Forward requests to their shards, for clients that do not support Redis Cluster. MGET, MSET and DEL
-    /// may then span slots, but are atomic only within each
+    /// may then span slots, but are atomic only within each. A pipeline is executed in order only within each
     #[arg(long, conflicts_with = "no_proxy")]
     proxy: bool,
     /// Redirect clients to their shards, which is the default

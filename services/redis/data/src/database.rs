@@ -136,7 +136,7 @@ pub struct Database {
     /// A message has been published in this epoch, whether or not anybody received it.
     pub has_published: bool,
     /// The current call has popped from a key that has a time of expiry.
-    pub has_expiring_pop: bool,
+    pub has_expiring_pop: Cell<bool>,
     pub effects: Vec<Effect>,
     /// The user and the words of each administrative command that the current request has executed.
     pub audited: Vec<(Vec<u8>, Vec<Vec<u8>>)>,
@@ -177,7 +177,7 @@ impl Database {
             published_bytes: 0,
             event_budget: QUICK_EVENT_WORK,
             has_published: false,
-            has_expiring_pop: false,
+            has_expiring_pop: Cell::new(false),
             effects: Vec::new(),
             audited: Vec::new(),
             counters: Counters::default(),
@@ -199,7 +199,7 @@ impl Database {
             self.conditions.time.expiry_ms = 0;
         }
         self.needs = 0;
-        self.has_expiring_pop = false;
+        self.has_expiring_pop.set(false);
         self.published_bytes = 0;
         self.changed_bytes = 0;
         self.event_budget = if conditions.may_take_long { SLOW_EVENT_WORK } else { QUICK_EVENT_WORK };

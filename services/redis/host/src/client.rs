@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::BufMut;
 use quorate_budget::{BulkWrites, Busy, Client, Standing};
 use quorate_node::ports::socket::Socket;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
 
 use crate::endpoint::Endpoint;
@@ -30,6 +31,9 @@ const MAX_SLICES: usize = 128;
 /// How long input is discarded after the last reply. Closing a socket with unread input resets the
 /// connection, and the client might then lose that reply.
 const LINGER: Duration = Duration::from_millis(200);
+
+/// How often a closing connection checks whether the kernel has sent its output.
+const UNSENT_INTERVAL_MS: u64 = 50;
 
 struct Served<E> {
     socket: Socket,
@@ -83,6 +87,10 @@ impl<E: Endpoint> Served<E> {
         for _ in 0..ROUNDS {
             let awaits_input = self.session.wants_input() && self.read(context)?.is_pending();
             let progress = self.session.advance();
+            if progress == Progress::Closed || self.session.has_input_ended() {
+                // Many clients read no reply until they have written their whole pipeline.
+                _ = pin!(tokio::io::copy(&mut self.socket, &mut tokio::io::sink())).poll(context);
+            }
             self.update_standing();
             let had_output = !self.session.output().is_empty();
             let has_written = had_output && self.write(context)?.is_ready();
@@ -97,7 +105,13 @@ impl<E: Endpoint> Served<E> {
             }
             let until_ms = match progress {
                 Progress::Aborted => return Poll::Ready(Err(ErrorKind::ConnectionAborted.into())),
-                Progress::Closed if !had_output && is_flushed => return Poll::Ready(Ok(())),
+                Progress::Closed if !had_output && is_flushed => {
+                    // Input after the close would reset the connection, which drops what is unsent.
+                    if !self.is_known || has_hung_up(&self.socket) || !has_unsent(&self.socket) {
+                        return Poll::Ready(Ok(()));
+                    }
+                    Some(self.write_deadline_ms()?.min(monotonic_ms() + UNSENT_INTERVAL_MS))
+                }
                 Progress::Closed if self.session.owes_reply() => None,
                 Progress::Closed => Some(self.write_deadline_ms()?),
                 Progress::Waiting(until_ms) if E::HAS_WRITE_TIMEOUT && had_output && !has_written => {
@@ -221,6 +235,19 @@ fn has_hung_up(socket: &Socket) -> bool {
         Socket::Gone => return true,
     };
     matches!(readiness, Poll::Ready(Ok(ready)) if ready.is_read_closed())
+}
+
+/// Returns true if the kernel holds output that it has not sent. Afterwards it takes further output only if
+/// it holds none.
+fn has_unsent(socket: &Socket) -> bool {
+    match socket {
+        Socket::Tcp(stream) => {
+            socket.limit_unsent(1);
+            poll(&mut [PollFd::new(stream, PollFlags::OUT)], Some(&Timespec::default())) == Ok(0)
+        }
+        Socket::Tls(stream) => has_unsent(stream.get_ref().0),
+        Socket::Unix(_) | Socket::Gone => false,
+    }
 }
 
 #[cfg(test)]

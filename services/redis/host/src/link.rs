@@ -21,7 +21,6 @@ use quorate_commands::{Reason, Response};
 use quorate_node::peers::tunnel::{Purpose, Tunnel};
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Malformed;
-use quorate_redis_cluster::Readers;
 use tokio::sync::Notify;
 
 use crate::route::{Mail, Route, Target};
@@ -144,11 +143,13 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future
             Message::MapsRead { group, maps, is_new } => {
                 let route = shared.route(group);
                 let mut readers = route.readers.lock();
-                let apply = if is_new { Readers::record } else { Readers::merge };
-                maps.iter().for_each(|it| apply(&mut readers, it.program, it.reading()));
+                maps.iter().for_each(|it| match is_new {
+                    true => readers.record(it.program, it.map),
+                    false => readers.merge(it.program, it.reading()),
+                });
             }
-            Message::MapsForgotten { group, current } => {
-                shared.route(group).readers.lock().forget(current.program, current.reading());
+            Message::MapsForgotten { group, program, current } => {
+                shared.route(group).readers.lock().forget(program, current);
             }
             Message::Health(health) => {
                 shared.health.lock().insert(member, health);

@@ -1,7 +1,7 @@
 //! Gives back what a client has popped, if its connection ends before the replies have been written.
 //!
 //! A return is repeated until it succeeds or the cache is deleted. That includes one whose outcome is
-//! unknown, since a job that comes twice does less harm than one that is lost.
+//! unknown, since its shard remembers the ids of the returns that it has executed.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub fn spawn<E: Endpoint + Send + 'static>(
         .await;
         let pops = take_pops(&mut session);
         drop(session);
-        let requests = pops.into_returns();
+        let requests = pops.into_returns(|| shared.new_id());
         let id = shared.new_id();
         let mailbox = first.join(id);
         charge(&first, id, &requests);
@@ -56,7 +56,6 @@ pub fn spawn<E: Endpoint + Send + 'static>(
             give_back(&mailbox, first.group, || {
                 let mut proxy = Routed::for_returns(&shared, &first);
                 proxy.input().extend_from_slice(&request);
-                // There is no timeout, after which a slow leader would get the request twice.
                 collect_replies(proxy)
             })
             .await;

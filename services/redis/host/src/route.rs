@@ -82,12 +82,15 @@ pub enum Mail {
     Shared(Result<(), String>),
     /// The group has been deleted, or the member stops.
     Deleted(GroupId),
-    /// Answer the requests that have been read, and then close.
+    /// Answer the requests that have been read, and then close. Execute no more of them if the client has
+    /// yet to take a reply that it is owed.
     Drain,
     /// Close, if the client has been refused for lack of a password.
     LoginDue,
-    /// Close at once.
+    /// Close at once, or else wind down if a reply is owed.
     Abort,
+    /// Close at once in any case, because the member stops.
+    Stop,
 }
 
 pub struct Route {
@@ -367,10 +370,6 @@ impl Route {
         let state = self.state.lock();
         let transit_bytes = self.transit_bytes.load(Ordering::Relaxed) as u64;
         state.buffers.bytes().saturating_sub(duplicate_bytes) + state.removals.bytes() + transit_bytes
-    }
-
-    pub fn abort_sessions(&self) {
-        self.state.lock().broadcast(&Mail::Abort);
     }
 
     /// Aborts all present and future sessions.

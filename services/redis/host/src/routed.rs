@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_cache::Request;
 use quorate_commands::{Answer, ClientId, LocalCall, Origin};
 use quorate_node::groups::GroupId;
-use quorate_redis_cluster::{Host, Readers, Reading, Router, Status};
+use quorate_redis_cluster::{Host, MapId, Readers, Reading, Router, Status};
 
 use crate::buffers::{CHARGE_UNIT_BYTES, Usage};
 use crate::endpoint::Endpoint;
@@ -86,19 +86,18 @@ impl Host for Paths {
         visit(&mut self.first.readers.lock());
     }
 
-    fn record_map(&mut self, program: u64, reading: Reading) {
+    fn record_map(&mut self, program: u64, map: MapId) {
         if self.shared.can_share_maps() {
-            self.first.readers.lock().record(program, reading);
-            let maps = vec![ProgramMaps::new(program, reading)];
+            self.first.readers.lock().record(program, map);
+            let maps = vec![ProgramMaps::new(program, Reading { map, is_mixed: false })];
             self.shared.broadcast(&Message::MapsRead { group: self.first.group, maps, is_new: true });
         }
     }
 
-    fn forget_maps(&mut self, program: u64, current: Reading) {
+    fn forget_maps(&mut self, program: u64, current: MapId) {
         if self.shared.can_share_maps() {
             self.first.readers.lock().forget(program, current);
-            let current = ProgramMaps::new(program, current);
-            self.shared.broadcast(&Message::MapsForgotten { group: self.first.group, current });
+            self.shared.broadcast(&Message::MapsForgotten { group: self.first.group, program, current });
         }
     }
 }
@@ -201,7 +200,12 @@ impl Routed {
                 Mail::Shared(outcome) => router.on_shared(outcome),
                 Mail::Lost(member) => router.on_lost(member, now_ms),
                 Mail::Reset { group, member } => router.on_reset(group, member),
-                Mail::Drain => router.end_input(),
+                Mail::Drain => {
+                    router.end_input();
+                    if !router.output().is_empty() && router.owes_reply() {
+                        router.wind_down();
+                    }
+                }
                 Mail::LoginDue => self.is_aborted |= router.is_refused() && router.is_idle(),
                 Mail::Deleted(group) if group != paths.first.group => {
                     paths.by_shard.remove(&group);
@@ -213,7 +217,7 @@ impl Routed {
                     paths.by_shard.values().for_each(|path| path.route.readmit(paths.id));
                     self.charged = Usage::default();
                 }
-                Mail::Abort => self.is_aborted |= !self.is_abandoned,
+                Mail::Abort | Mail::Stop => self.is_aborted |= !self.is_abandoned,
                 Mail::Deleted(_) => {
                     self.is_aborted = true;
                     router.detach(paths);

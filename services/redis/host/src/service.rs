@@ -31,7 +31,7 @@ use crate::journal::JournalHost;
 use crate::link;
 use crate::memcached::MemcachedPorts;
 use crate::resharding;
-use crate::route::Route;
+use crate::route::{Mail, Route};
 use crate::routed::Routed;
 use crate::runner::Runner;
 use crate::session::Session;
@@ -40,6 +40,10 @@ use crate::shared::Shared;
 /// How long a replica that stops waits for the outcome of its last calls.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(5);
+
+/// How much longer than others a stopping member waits for the clients that it owes a reply. Docker kills
+/// after 10 s, and pops must be put back before that.
+const OWED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a stopping member waits for popped elements to be put back. This outlasts an election.
 const RETURNS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -228,7 +232,7 @@ impl Service for RedisService {
         let before =
             std::mem::replace(&mut *self.trashed.lock(), directory.trash().keys().copied().collect());
         let trashed = directory.trash().keys().filter(|id| !before.contains(id));
-        trashed.filter_map(|id| routes.get(id)).for_each(|route| route.abort_sessions());
+        trashed.filter_map(|id| routes.get(id)).for_each(|route| route.broadcast(&Mail::Abort));
     }
 
     fn before_replica_stops(&self, group: GroupId) {
@@ -348,9 +352,15 @@ impl Service for RedisService {
         if Arc::strong_count(serving) == 1 && Arc::strong_count(returning) == 1 {
             return;
         }
-        // The remaining clients have not read their replies in time.
-        self.shared.all_routes().iter().for_each(|route| route.abort_sessions());
-        await_handover(HANDOVER_TIMEOUT, &mut || Arc::strong_count(serving) == 1);
+        let end = |mail, timeout| {
+            self.shared.all_routes().iter().for_each(|route| route.broadcast(&mail));
+            await_handover(timeout, &mut || Arc::strong_count(serving) == 1);
+        };
+        end(Mail::Abort, OWED_TIMEOUT);
+        if Arc::strong_count(serving) > 1 {
+            tracing::warn!("clients of caches have not read their last replies, and are closed");
+            end(Mail::Stop, HANDOVER_TIMEOUT);
+        }
         await_handover(RETURNS_TIMEOUT, &mut || Arc::strong_count(returning) == 1);
         if Arc::strong_count(returning) > 1 {
             tracing::warn!("what closed clients have popped may be lost: their cache takes no writes");

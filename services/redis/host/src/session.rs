@@ -197,7 +197,12 @@ impl Session {
                 Mail::Lost(_) | Mail::Reset { .. } | Mail::Shared(_) => {}
                 // The client of a cache that has become sharded connects again, and then gets a router.
                 Mail::Topology { is_sharded } => self.has_input_ended |= is_sharded && self.meter.is_some(),
-                Mail::Drain => self.has_input_ended = true,
+                Mail::Drain => {
+                    self.has_input_ended = true;
+                    if !connection.output().is_empty() && connection.owes_reply() {
+                        connection.wind_down();
+                    }
+                }
                 // Spare a client that has sent nothing: it may be idle in a pool, and may need no password.
                 Mail::LoginDue => {
                     self.is_aborted |=
@@ -208,7 +213,7 @@ impl Session {
                     self.route.readmit(self.id);
                     self.charged = Usage::default();
                 }
-                Mail::Abort => self.is_aborted |= !self.is_abandoned,
+                Mail::Abort | Mail::Stop => self.is_aborted |= !self.is_abandoned,
                 Mail::Deleted(_) => {
                     self.is_aborted = true;
                     connection.close();

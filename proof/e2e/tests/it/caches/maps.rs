@@ -28,9 +28,9 @@ fn connect(cluster: &Cluster, at: usize, library: &str) -> Redis {
     redis
 }
 
-/// Adds up `DBSIZE` over the masters, or returns the first error.
-fn count(cluster: &Cluster, masters: &BTreeSet<usize>, library: &str) -> Result<usize, String> {
-    let replies = masters.iter().map(|at| connect(cluster, *at, library).call("DBSIZE"));
+/// Adds up `DBSIZE` over the connections, or returns the first error.
+fn count(masters: &mut [Redis]) -> Result<usize, String> {
+    let replies = masters.iter_mut().map(|redis| redis.call("DBSIZE"));
     replies.map(|reply| reply.parse::<usize>().map_err(|_| reply)).sum()
 }
 
@@ -59,7 +59,7 @@ mod long {
             wait_until!(is_even(), TIMEOUT, "m{at} leads no shard again");
         }
         let assert_refused = |cluster: &Cluster| {
-            let counted = count(cluster, &outdated, "idle");
+            let counted = count(&mut Vec::from_iter(outdated.iter().map(|at| connect(cluster, *at, "idle"))));
             assert!(counted.as_ref().is_err_and(|why| why.starts_with("-CLUSTERDOWN")), "{counted:?}");
         };
         // Another process of the same program reads the current map.
@@ -72,9 +72,10 @@ mod long {
         let is_even = || (0..3).all(|at| masters(&cluster, at, "other").len() == 3);
         wait_until!(is_even(), TIMEOUT, "a member leads no shard");
         assert_refused(&cluster);
-        let count_anew = || count(&cluster, &masters(&cluster, 2, "idle"), "idle");
-        wait_until!(count_anew() == Ok(3), TIMEOUT, "a client that reads the map again is refused");
+        let mut all = [0, 1, 2].map(|at| connect(&cluster, at, "idle"));
+        let mut count_anew = || (masters(&cluster, 2, "idle").len() == 3).then(|| count(&mut all));
+        wait_until!(count_anew() == Some(Ok(3)), TIMEOUT, "a client that reads the map again is refused");
         assert_eq!(connect(&cluster, 1, "idle").call("FLUSHALL"), "OK");
-        wait_until!(count_anew() == Ok(0), TIMEOUT, "the flush has missed a shard");
+        wait_until!(count_anew() == Some(Ok(0)), TIMEOUT, "the flush has missed a shard");
     }
 }

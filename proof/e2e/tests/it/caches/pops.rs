@@ -2,8 +2,11 @@
 
 use std::io::{ErrorKind, Write};
 use std::net::Shutdown;
+use std::thread::sleep;
+use std::time::Duration;
 
 use quorate_harness::{TIMEOUT, wait_until};
+use rustix::process::Signal;
 
 use super::client::{Redis, retry};
 use super::{setup, start};
@@ -34,16 +37,61 @@ fn a_half_closed_worker_that_goes_away_leaves_its_job() {
 
 #[test]
 fn a_member_that_stops_puts_back_the_job_of_a_hung_worker() {
-    for members in [1, 3] {
+    // This job fills the sockets, but does not pause the connection. So a reply that is owed can follow it.
+    let small_bytes = 900 << 10;
+    for (members, bytes, later) in [(1, small_bytes, "GETDEL other"), (3, LARGE_BYTES, "PING")] {
         let mut cluster = start(setup(members).at_highest_level(), "");
-        retry(&cluster, 0, &format!("RPUSH jobs {} next", "j".repeat(LARGE_BYTES)));
+        retry(&cluster, 0, &format!("RPUSH jobs {} next", "j".repeat(bytes)));
+        retry(&cluster, 0, "SET other 1");
         let mut worker = Redis::at(&cluster, 0);
         worker.send("LPOP jobs").expect("sent");
         worker.socket.peek(&mut [0]).expect("the start of the reply");
+        worker.send(later).expect("sent");
+        wait_until!(later == "PING" || retry(&cluster, 0, "EXISTS other") == "0", TIMEOUT, "no {later}");
         cluster.stop(0);
         cluster.restart(0);
         assert_eq!(retry(&cluster, 0, "LLEN jobs"), "2", "of {members} members");
     }
+}
+
+#[test]
+fn a_member_that_stops_delivers_what_a_slow_worker_has_taken_and_takes_no_more() {
+    let job = "j".repeat(LARGE_BYTES);
+    for flags in ["", "--shards 2 --proxy"] {
+        let mut cluster = start(setup(1).at_highest_level(), flags);
+        retry(&cluster, 0, &format!("SET job {job}"));
+        let [mut worker, mut idle] = [0; 2].map(|at| Redis::at(&cluster, at));
+        assert_eq!(idle.call("SET next small"), "OK");
+        worker.send("GETDEL job").expect("sent");
+        worker.socket.peek(&mut [0]).expect("the start of the reply");
+        worker.send("GETDEL next").expect("sent");
+        cluster.member(0).signal(Signal::TERM);
+        assert!(idle.receive().is_err(), "the stop closes an idle client");
+        // The worker reads only when it has written its whole pipeline.
+        worker.send(&format!("ECHO {job}")).expect("sent");
+        assert!(worker.receive().is_ok_and(|reply| reply == job), "the job is lost ({flags})");
+        assert_eq!(worker.receive().map_err(|error| error.kind()), Err(ErrorKind::UnexpectedEof));
+        cluster.member_mut(0).ends_with(0, &[]);
+        cluster.bury(0);
+        cluster.restart(0);
+        assert_eq!(retry(&cluster, 0, "GET next"), "small");
+    }
+}
+
+#[test]
+fn late_input_does_not_reset_a_closing_connection_before_its_replies_have_left() {
+    // The member's socket takes all of this, but that of the client does not.
+    let job = "j".repeat(200 << 10);
+    let cluster = start(setup(1).at_highest_level(), "");
+    retry(&cluster, 0, &format!("SET job {job}"));
+    let mut worker = Redis::at(&cluster, 0);
+    worker.socket.write_all(b"GETDEL job\r\nQUIT\r\n").expect("sent");
+    worker.socket.peek(&mut [0]).expect("the start of the reply");
+    for _ in 0..10 {
+        sleep(Duration::from_millis(50));
+        _ = worker.send("PING");
+    }
+    assert!(worker.receive().is_ok_and(|reply| reply == job), "the job is lost");
 }
 
 #[test]

@@ -37,6 +37,7 @@ impl Router {
 
     /// Starts no further call, and closes after the replies of those in progress.
     pub fn wind_down(&mut self) {
+        self.framer = Framer::default();
         self.requests = Bytes::new();
         self.transaction = None;
         self.is_closing = true;

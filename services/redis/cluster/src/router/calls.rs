@@ -134,9 +134,8 @@ impl Router {
             return;
         }
         if self.is_foreign_event(at, &message) {
-            // The client may not listen at the node to which the shard has moved.
-            let lane = &self.lanes[at];
-            self.is_closing |= lane.has_been_own || self.topology.is_own(lane.shard);
+            // The client may not listen at the node to which the slot has moved.
+            self.is_closing |= self.has_lost_slots || self.topology.is_own(self.lanes[at].shard);
             return;
         }
         if self.pushed_bytes > MAX_PUSHED_BYTES {

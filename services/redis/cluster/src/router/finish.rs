@@ -106,6 +106,8 @@ impl Router {
                 // A client that is subscribed at only some shards would miss messages without noticing.
                 let errors = replies.iter().filter(|reply| is_error(reply)).count();
                 self.is_closing |= errors > 0 && errors < replies.len();
+                // Some clients only log a failure, but subscribe again on a new connection.
+                self.is_closing |= replies.iter().any(|reply| is_unanswered(reply));
                 self.note_subscriptions();
                 Some(Merge::First.apply(replies, false, 0))
             }

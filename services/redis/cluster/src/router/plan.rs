@@ -250,7 +250,7 @@ impl Router {
                 return self.add_slot_part(slot, Shape::Single, request);
             }
             "cluster" if args.len() == 2 && is(1, "forget-maps") => {
-                host.forget_maps(self.identity.program(), self.topology.reading);
+                host.forget_maps(self.identity.program(), self.topology.map);
             }
             "cluster" => {
                 if args.len() == 2 && (is(1, "slots") || is(1, "shards") || is(1, "nodes")) {

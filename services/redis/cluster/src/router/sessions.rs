@@ -4,6 +4,7 @@
 //! they are next used. So the router needs no password, and the command waits for no failed shard. Only a
 //! shard with subscriptions or watches, which a new session would lose, executes the command as well.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -13,6 +14,7 @@ use quorate_resp::Reply;
 
 use super::{Muting, Router};
 use crate::frames::{self, build, is_error, tokens};
+use crate::lane::Lane;
 use crate::round::{Finish, Shape};
 use crate::rules::Scope;
 use crate::topology::ShardId;
@@ -58,7 +60,6 @@ impl Router {
         if is_reset {
             self.watch = None;
             self.subscribed_at = None;
-            self.skipped_shards.clear();
             self.lanes.iter_mut().for_each(|lane| lane.shard_channels = 0);
         }
         self.attach_for_tracking();
@@ -67,6 +68,8 @@ impl Router {
     /// Gives a lane a new session, without a transaction, watches or a blocked request.
     pub(super) fn restart_lane(&mut self, at: usize) {
         let lane = &mut self.lanes[at];
+        // Other members may still publish at a shard that has left this one's topology.
+        self.is_closing |= lane.is_retired && (lane.shard_channels > 0 || lane.has_subscriptions());
         let previous = if lane.is_retired { &[][..] } else { lane.connection.session() };
         let session = self.identity.session_after(previous);
         self.session_bytes = self.session_bytes + session.len() - lane.connection.session().len();
@@ -76,38 +79,24 @@ impl Router {
         lane.first_error = None;
         lane.can_pipeline_multi = false;
         lane.is_settled = false;
-        self.is_closing |= lane.is_retired && lane.shard_channels > 0;
         self.is_reconciled = false;
         if let Some(watch) = &mut self.watch {
             watch.is_lost |= watch.shard == lane.shard;
         }
     }
 
-    /// Extends subscriptions to new shards, and tracking also to those that have recovered.
+    /// Closes a subscriber that lacks a shard, which may have published messages already. Extends tracking to
+    /// the shards that have appeared or recovered.
     pub(super) fn reconcile(&mut self) {
         self.is_reconciled = true;
-        // A shard may have published messages before this member could reach it again.
-        if self.skipped_shards.iter().any(|shard| !self.topology.is_down(*shard, self.now_ms)) {
-            self.is_closing = true;
-            return;
-        }
-        if !self.is_authenticated() || self.identity.is_provisional() {
-            return;
-        }
         if self.subscribed_at.is_some() {
-            let mut all = self.lanes.iter().map(|lane| resubscriptions(lane.connection.session()));
-            let requests = all.find(|requests| !requests.is_empty()).unwrap_or_default();
-            let shards = if requests.is_empty() { Vec::new() } else { self.skip_down_shards() };
-            for shard in shards {
-                if resubscriptions(self.lane(shard).connection.session()).is_empty() {
-                    self.add_job(Finish::Internal { is_required: true });
-                    requests
-                        .iter()
-                        .for_each(|request| self.add_part(shard, Shape::Confirmed, request.clone()));
-                }
-            }
-            self.note_subscriptions();
-            self.is_closing |= self.subscribed_at.is_none();
+            let listens = |lane: &&Lane| !resubscriptions(lane.connection.session()).is_empty();
+            let heard = BTreeSet::from_iter(self.lanes.iter().filter(listens).map(|lane| lane.shard));
+            let mut all = self.topology.layout.shards.iter();
+            self.is_closing |= !heard.is_empty() && !all.all(|shard| heard.contains(&shard.id));
+        }
+        if self.is_closing || !self.is_authenticated() || self.identity.is_provisional() {
+            return;
         }
         self.attach_for_tracking();
         // `CLIENT KILL`, the deletion of a user and the idle timeout reach only a client that is attached.
@@ -130,16 +119,9 @@ impl Router {
         }
     }
 
-    /// Returns the shards that have a leader, or may be about to elect one, and notes the others as skipped.
-    fn skip_down_shards(&mut self) -> Vec<ShardId> {
-        let all = self.topology.layout.shards.iter().map(|shard| shard.id);
-        let (down, available): (Vec<_>, Vec<_>) = all.partition(|it| self.topology.is_down(*it, self.now_ms));
-        self.skipped_shards.extend(down);
-        available
-    }
-
+    /// A shard that this member cannot reach may still serve publishers, so it makes the request fail.
     pub(super) fn subscribe(&mut self, request: &Bytes) {
-        let shards = self.skip_down_shards();
+        let shards = Vec::from_iter(self.topology.layout.shards.iter().map(|shard| shard.id));
         self.add_confirmed_job(Finish::Subscription, &shards, request);
     }
 
@@ -163,9 +145,6 @@ impl Router {
     pub(super) fn note_subscriptions(&mut self) {
         self.subscribed_at =
             self.lanes.iter().find(|it| !it.is_retired && it.has_subscriptions()).map(|it| it.shard);
-        if self.subscribed_at.is_none() {
-            self.skipped_shards.clear();
-        }
     }
 
     /// Joins confirmations, and makes them count the client's shard channels at all shards.

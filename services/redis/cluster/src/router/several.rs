@@ -92,7 +92,7 @@ impl Router {
     fn continue_scan(&self, word: &[u8]) -> Result<(Cursor, ShardId), &'static str> {
         let (own, (former, recent)) = (self.shards_in(Scope::Keys), self.topology.formerly_led(self.now_ms));
         // A cluster client may scan one node after another, and a shard may move between two other nodes.
-        let map = if self.is_proxy { 0 } else { self.topology.reading.map };
+        let map = if self.is_proxy { 0 } else { self.topology.map };
         let version = self.topology.layout.version.wrapping_add(map);
         let parse = |count: usize| {
             let shards = Vec::from_iter(BTreeSet::from_iter(own.iter().chain(&former[..count]).copied()));

@@ -27,19 +27,40 @@ fn a_failed_shard_costs_only_its_own_requests() {
 }
 
 #[test]
-fn a_subscriber_that_has_skipped_a_shard_is_closed_when_that_returns() {
+fn a_subscription_fails_while_a_shard_is_out_of_reach() {
     let mut world = World::new(true);
     world.set_leader(1, None);
     world.now_ms += 7_000;
-    world.check(2, "SUBSCRIBE news; UNSUBSCRIBE news", "[subscribe news 1]; [unsubscribe news 0]");
-    world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
+    world.check(1, "SUBSCRIBE news", "MASTERDOWN");
+    world.check(2, "SSUBSCRIBE a", "[ssubscribe a 1]");
+    assert_eq!(Vec::from_iter(world.closed), [1]);
+}
+
+#[test]
+fn a_subscriber_is_closed_when_a_shard_goes_or_comes() {
+    let mut world = World::new(true);
+    world.migrate(2, 1);
     world.announce();
-    world.check(1, "PUBLISH news x", "1");
-    world.check(3, "", "[message news x]");
-    assert!(world.closed.is_empty());
-    world.set_leader(1, Some(2));
+    world.check(1, "SUBSCRIBE news", "[subscribe news 1]");
+    let shard = world.layout.shards.pop();
+    world.announce();
+    world.check(2, "SUBSCRIBE news", "[subscribe news 1]");
+    world.check(3, "SSUBSCRIBE a", "[ssubscribe a 1]");
+    assert_eq!(Vec::from_iter(&world.closed), [&1]);
+    world.layout.shards.extend(shard);
+    world.announce();
     world.settle();
-    assert_eq!(Vec::from_iter(world.closed), [3]);
+    assert_eq!(Vec::from_iter(world.closed), [1, 2]);
+}
+
+#[test]
+fn a_shard_without_slots_publishes_nothing() {
+    let mut world = World::new(false);
+    world.set_leader(0, Some(2));
+    world.migrate(2, 1);
+    world.set_leader(2, Some(1));
+    world.stalled.insert(2);
+    world.check(1, "PUBLISH news x", "0");
 }
 
 /// A client scans the masters of a map that it has fetched before the change.
@@ -100,16 +121,15 @@ fn clients_log_in_without_the_first_shard() {
 }
 
 #[test]
-fn blocked_requests_and_subscribers_outlive_their_shard() {
+fn blocked_requests_outlive_their_shard() {
     let mut world = World::new(true);
     world.check(1, "XADD a 1-1 f v; XREAD BLOCK 0 STREAMS a $; INCR b", "1-1");
-    world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
     world.migrate(2, 1);
     world.settle();
     world.layout.shards.pop();
     world.announce();
     world.check(2, "GET b", "nil");
-    world.check(2, "XADD a 2-1 f v; PUBLISH news x", "2-1; 1");
+    world.check(2, "XADD a 2-1 f v", "2-1");
     world.check(1, "BLPOP c 0", "[[a [[2-1 [f v]]]]]; 1");
     world.routers[1].end_input();
     world.settle();

@@ -1,7 +1,5 @@
 //! What a client of Redis Cluster sees.
 
-use quorate_redis_cluster::Reading;
-
 use crate::world::World;
 
 const MOVED_A: &str = "MOVED 15495 fd00::3:6379";
@@ -97,20 +95,27 @@ fn messages_come_from_all_shards_and_notifications_from_the_node() {
 }
 
 #[test]
-fn a_subscriber_is_closed_when_it_misses_an_event_of_a_shard_that_has_left_its_node() {
-    let mut world = World::new(false);
-    world.set_leader(1, Some(1));
-    world.configure("notify-keyspace-events", "E$");
-    world.check(1, "SUBSCRIBE __keyevent@0__:set", "[subscribe __keyevent@0__:set 1]");
-    world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
-    world.hand_over(1, 2);
-    // Members forward the requests for a slot that migrates.
-    world.layout.migrating = Some(7365..=15495);
-    world.announce();
-    world.check(2, "SET a 1", "OK");
-    assert!(world.closed.is_empty(), "the node has never had that shard");
-    world.check(2, "SET c 1", "OK");
-    assert_eq!(Vec::from_iter(world.closed), [1]);
+fn a_subscriber_is_closed_when_it_misses_an_event_of_a_slot_that_has_left_its_node() {
+    for is_resharding in [false, true] {
+        let mut world = World::new(false);
+        world.set_leader(1, Some(1));
+        world.configure("notify-keyspace-events", "E$");
+        world.check(1, "SUBSCRIBE __keyevent@0__:set", "[subscribe __keyevent@0__:set 1]");
+        world.check(3, "SUBSCRIBE news", "[subscribe news 1]");
+        // Members forward the requests for a slot that migrates.
+        world.layout.migrating = Some(7365..=15495);
+        world.announce();
+        world.check(2, "SET a 1", "OK");
+        assert!(world.closed.is_empty(), "the node has all the slots that it had");
+        if is_resharding {
+            world.migrate(1, 2);
+            world.announce();
+        } else {
+            world.hand_over(1, 2);
+        }
+        world.check(2, "SET c 1", "OK");
+        assert_eq!(Vec::from_iter(world.closed), [1]);
+    }
 }
 
 #[test]
@@ -160,9 +165,35 @@ fn the_map_of_one_process_does_not_vouch_for_another() {
     world.ask(1, "CLUSTER SLOTS");
     world.check(3, "DBSIZE", "CLUSTERDOWN");
     world.check(2, "DBSIZE", "1");
-    // This client repeats its request on a new connection.
+}
+
+#[test]
+fn a_refusal_admits_no_other_connection() {
+    let mut world = with_two_processes();
+    world.check(2, "DBSIZE", "CLUSTERDOWN");
+    world.ask(2, "CLUSTER SLOTS");
+    world.check(3, "DBSIZE", "CLUSTERDOWN");
+}
+
+/// The client has asked the shard's new leader before the move, and now asks the old one.
+#[test]
+fn a_shard_that_moves_between_two_masters_is_not_missed() {
+    let mut world = World::new(false);
+    world.set_leader(1, Some(1));
     world.ask(1, "CLUSTER SLOTS");
-    world.check(4, "DBSIZE", "1");
+    world.set_leader(1, Some(3));
+    world.ask(2, "CLUSTER SLOTS");
+    world.check(3, "DBSIZE", "CLUSTERDOWN");
+}
+
+#[test]
+fn what_another_member_knows_renews_the_doubt() {
+    let mut world = with_two_processes();
+    let (program, reading) = world.readers.all()[0];
+    world.readers.merge(program, reading);
+    world.check(1, "DBSIZE", "CLUSTERDOWN");
+    world.ask(2, "CLUSTER SLOTS");
+    world.check(1, "DBSIZE", "1");
 }
 
 #[test]
@@ -187,7 +218,7 @@ fn a_connection_is_checked_again_when_its_map_returns() {
 fn a_program_stays_in_doubt_when_the_table_overflows() {
     let mut world = with_two_processes();
     let (_, reading) = world.readers.all()[0];
-    (1..20_000).for_each(|program| world.readers.record(program, Reading { masters: 1, ..reading }));
+    (1..20_000).for_each(|program| world.readers.record(program, reading.map));
     assert!(world.readers.all().len() < 17_000);
     world.check(2, "DBSIZE", "CLUSTERDOWN");
 }

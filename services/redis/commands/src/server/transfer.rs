@@ -10,7 +10,7 @@
 //! | `OPEN attempt condition` | empties a cache that is `new`, `empty` or `any`, and begins the import mode |
 //! | `HOLD`, `RUN`, `CLOSE` | like `PIECE`, `APPLY` and `FINISH`, for an import's batches of requests |
 //! | `FOLLOWING source`, `SWITCH source seconds` | the two sides of a [switch](crate::switch) |
-//! | `RETURN db command key…` | undoes [pops](crate::Pops), even in a full cache. Since level 8 |
+//! | `RETURN id db command key…` | undoes [pops](crate::Pops) once, even in a full cache. Since level 8 |
 //!
 //! Users and the policy of eviction come last, so until then nobody gets in and nothing is evicted. The
 //! progress is in the hidden database: a step can be repeated at any leader, and a new attempt ends the old.
@@ -49,7 +49,7 @@ static SUBCOMMANDS: &[Command] = &[
     server("transfer|close", 5, FLAGS, import::step),
     server("transfer|following", 3, ADMIN | NO_SCRIPT | REPEATABLE, import::following),
     server("transfer|switch", 4, ADMIN | NO_SCRIPT | REPEATABLE, import::switch),
-    Command { keys: Keys::Range(4, 4, 1), ..server("transfer|return", -6, FLAGS, return_elements) },
+    Command { keys: Keys::Range(5, 5, 1), ..server("transfer|return", -7, FLAGS, return_elements) },
     help("transfer|help"),
 ];
 
@@ -57,6 +57,10 @@ static SUBCOMMANDS: &[Command] = &[
 /// has got. `PIECES` is a list that collects the pieces of a batch until the last one arrives.
 const PROGRESS: &[u8] = b"restore";
 const PIECES: &[u8] = b"restore-pieces";
+
+/// A list in the hidden database, with the ids of the last `MAX_RETURNS` returns, the newest first.
+const RETURNS: &[u8] = b"returns";
+const MAX_RETURNS: usize = 4096;
 
 const ORIGIN: &[u8] = b"origin";
 pub(super) const ATTEMPT: &[u8] = b"attempt";
@@ -119,14 +123,30 @@ fn barrier(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply)
 
 fn return_elements(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
     check_operator(client)?;
-    if !matches!(args[3], b"LPUSH" | b"RPUSH" | b"SADD" | b"ZADD") {
+    let [_, _, id, number, request @ ..] = args else { return Err(SYNTAX) };
+    if !matches!(request[0], b"LPUSH" | b"RPUSH" | b"SADD" | b"ZADD") {
         return Err(SYNTAX);
     }
-    let command = resolve(&args[3..])?;
-    let selected = core::mem::replace(&mut client.profile.db, database(integer32(args[2])?)?);
-    let outcome = engine.invoke(client, command, &args[3..], reply);
+    let command = resolve(request)?;
+    let done = system_list(&engine.db, RETURNS);
+    let count = done.len();
+    if done.contains(id) {
+        await_commit(&mut engine.db);
+        reply.integer(0);
+        return Ok(());
+    }
+    let selected = core::mem::replace(&mut client.profile.db, database(integer32(number)?)?);
+    let outcome = engine.invoke(client, command, request, reply);
     client.profile.db = selected;
-    outcome
+    outcome?;
+    let db = &mut engine.db;
+    if count == 0 {
+        db.write_in(SYSTEM, RETURNS, Edit::Create(Type::List));
+    } else if count >= MAX_RETURNS {
+        db.write_in(SYSTEM, RETURNS, Edit::RemoveElements { start: count - 1, count: 1 });
+    }
+    db.write_in(SYSTEM, RETURNS, Edit::InsertElement { index: 0, element: id });
+    Ok(())
 }
 
 fn begin(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
@@ -181,15 +201,15 @@ fn step(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
     Ok(())
 }
 
-fn pieces(db: &Database) -> Vec<&[u8]> {
-    match db.table.get(SYSTEM, PIECES).map(|entry| entry.value) {
+fn system_list<'a>(db: &'a Database, key: &[u8]) -> Vec<&'a [u8]> {
+    match db.table.get(SYSTEM, key).map(|entry| entry.value) {
         Some(Value::List(list)) => list.range(0..list.len()).collect(),
         _ => Vec::new(),
     }
 }
 
 fn store_piece(db: &mut Database, element: &[u8]) {
-    let index = pieces(db).len();
+    let index = system_list(db, PIECES).len();
     if index == 0 {
         db.write_in(SYSTEM, PIECES, Edit::Create(Type::List));
     }
@@ -197,7 +217,7 @@ fn store_piece(db: &mut Database, element: &[u8]) {
 }
 
 fn apply(db: &mut Database, last_piece: &[u8], is_hidden: bool) -> Result {
-    let mut pieces = pieces(db);
+    let mut pieces = system_list(db, PIECES);
     pieces.push(last_piece);
     // Each byte counts as a unit of work, because an edit can be only a few bytes long.
     db.spend(pieces.iter().map(|piece| piece.len()).sum())?;

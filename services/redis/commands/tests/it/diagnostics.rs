@@ -26,7 +26,6 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
     let mut driver = Driver::new();
     let [monitor, client] = [driver.connect(), driver.connect()];
     assert_eq!(driver.ask(monitor, "MONITOR"), "OK");
-    driver.change_leader();
     driver.call(client, &["ECHO", "\r\n"]);
     let long = format!("RPUSH list{}", " x".repeat(9_000));
     for line in ["AUTH secret", "CONFIG GET port", "MULTI", &long, &long, "EXEC"] {
@@ -38,4 +37,14 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
     driver.ask(monitor, "RESET");
     driver.ask(client, "PING");
     assert!(driver.pushes(monitor).is_empty());
+}
+
+#[test]
+fn a_monitor_that_may_have_missed_a_command_is_closed() {
+    let mut driver = Driver::new();
+    let monitor = driver.connect();
+    driver.ask(monitor, "MONITOR");
+    driver.change_leader_after(2, "SET x 1");
+    driver.ask(monitor, "PING");
+    assert!(driver.is_closed(monitor));
 }

@@ -97,3 +97,13 @@ fn replacing_invalidates_everything_and_removes_the_libraries() {
     assert_eq!(step(&mut driver, "CLOSE a 1", &load("new")), "OK");
     driver.assert_replicated();
 }
+
+#[test]
+fn a_group_that_reads_at_the_source_has_no_lag_for_what_it_has_read() {
+    let mut driver = importing("requirepass ''");
+    let copy = "XADD s 1-1 f v; XADD s 2-1 f v; XGROUP CREATE s g 1-1 ENTRIESREAD 1";
+    assert_eq!(step(&mut driver, "RUN a 1", copy), "OK");
+    assert_eq!(step(&mut driver, "CLOSE a 2", "XCLAIM s g c 0 2-1 FORCE JUSTID LASTID 2-1"), "OK");
+    let groups = driver.ask(OPERATOR, "XINFO GROUPS s");
+    assert!(groups.contains("'lag' 0"), "{groups}");
+}

@@ -1,5 +1,8 @@
 //! The undoing of pops whose replies were never written.
 
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
 use bytes::Bytes;
 use quorate_commands::{Origin, Pops, Response, new_session};
 use quorate_resp::{encode_request, split_request};
@@ -7,6 +10,8 @@ use quorate_resp::{encode_request, split_request};
 use crate::common::{Driver, OPERATOR};
 
 const CLIENT: u64 = 77;
+
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
 /// Executes requests as one call, and undoes the pops whose replies are not among the first `written` bytes.
 /// Returns true if a reply is owed.
@@ -24,7 +29,7 @@ fn lose_replies(driver: &mut Driver, lines: &str, written: usize) -> bool {
     pops.note_answer(&session, &requests, &answer, 0);
     pops.on_written(written);
     let is_owed = pops.is_owed();
-    for request in pops.into_returns() {
+    for request in pops.into_returns(|| NEXT_ID.fetch_add(1, Relaxed)) {
         let mut args = Vec::new();
         split_request(&request, &mut args);
         driver.call(OPERATOR, &args);
@@ -66,7 +71,7 @@ fn only_unwritten_pops_outside_transactions_are_undone_and_in_their_database() {
     lose_replies(&mut driver, "SELECT 3; LPOP l; LPOP l; MULTI; RPOP l; EXEC; SELECT 4", written);
     assert_eq!(driver.ask(OPERATOR, "LRANGE l 0 -1"), "['b' 'c']");
     let client = driver.connect();
-    assert!(driver.ask(client, "TRANSFER RETURN 3 LPUSH l x").starts_with("-NOPERM"));
+    assert!(driver.ask(client, "TRANSFER RETURN 1 3 LPUSH l x").starts_with("-NOPERM"));
 }
 
 #[test]
@@ -95,4 +100,15 @@ fn a_key_that_expires_does_not_come_back_for_good() {
         assert_eq!(driver.ask(OPERATOR, "TTL k"), "-2", "{pop}");
         assert!(is_owed, "{pop}");
     }
+}
+
+#[test]
+fn a_return_that_is_repeated_at_the_next_leader_has_no_effect() {
+    let mut driver = Driver::new();
+    for id in [1, 2, 1, 2] {
+        driver.ask(OPERATOR, &format!("TRANSFER RETURN {id} 0 RPUSH l job{id}"));
+        driver.change_leader();
+    }
+    assert_eq!(driver.ask(OPERATOR, "LRANGE l 0 -1"), "['job1' 'job2']");
+    driver.assert_replicated();
 }

@@ -49,7 +49,7 @@ pub(super) type Elements<'a> = Box<dyn ExactSizeIterator<Item = Element<'a>> + '
 
 /// A view of a hash, a set or a sorted set. A key that does not exist gives an empty collection.
 #[derive(Clone, Copy)]
-pub(super) struct Collection<'a>(Option<Value<'a>>);
+pub(super) struct Collection<'a>(pub Option<Value<'a>>);
 
 impl<'a> Collection<'a> {
     pub fn of(db: &'a Database, key: &[u8], kind: Type) -> Result<Self> {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use quorate_resp::Reply;
-use quorate_table::{Edit, List, Type};
+use quorate_table::{Edit, List, Type, Value};
 
 use self::End::{Left, Right};
 use super::multi_pop::MultiPop;
@@ -123,8 +123,7 @@ fn push(db: &mut Database, args: Args, end: End, creates: bool, reply: &mut Repl
 
 /// Pops one element, or with a count an array of them.
 fn take(db: &mut Database, key: &[u8], end: End, wanted: Option<u64>, reply: &mut Reply) -> Result {
-    db.note_pop(key);
-    let Some(list) = db.list(key)? else {
+    let Some(Value::List(list)) = db.source_of_pop(key, Type::List)? else {
         match wanted {
             Some(_) => reply.null_array(),
             None => reply.null(),

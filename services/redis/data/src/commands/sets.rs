@@ -75,8 +75,7 @@ pub(super) fn pop_count(args: Args) -> Result<Option<usize>> {
 
 fn spop(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let count = pop_count(args)?;
-    db.note_pop(args[1]);
-    let set = Collection::of(db, args[1], Set)?;
+    let set = Collection(db.source_of_pop(args[1], Set)?);
     let picked = distinct(db, set, count.unwrap_or(1))?;
     db.spend(picked.len() * WRITE_WORK)?;
     match count {

@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use quorate_resp::Reply;
-use quorate_table::Edit;
 use quorate_table::Type::SortedSet;
+use quorate_table::{Edit, Value};
 
 use super::collection::{Shape, WRITE_WORK, get, get_many, len, remove, scan};
 use super::multi_pop::MultiPop;
@@ -156,8 +156,11 @@ fn pop(
     many: Option<(usize, Shape)>,
     reply: &mut Reply,
 ) -> Result {
-    db.note_pop(key);
-    let popped = Selection::all(db.sorted_set(key)?, is_max).limited(0, many.map_or(1, |(count, _)| count));
+    let set = match db.source_of_pop(key, SortedSet)? {
+        Some(Value::SortedSet(set)) => Some(set),
+        _ => None,
+    };
+    let popped = Selection::all(set, is_max).limited(0, many.map_or(1, |(count, _)| count));
     match many {
         Some((_, shape)) => shape.reply(db, popped.elements(), reply)?,
         None => Shape::WithScores.reply_with_one(db, popped.elements().next(), reply)?,

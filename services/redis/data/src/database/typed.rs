@@ -31,9 +31,15 @@ impl Database {
         }
     }
 
-    /// Precedes a pop, which cannot be undone if the key may have expired by then.
-    pub fn note_pop(&mut self, key: &[u8]) {
-        self.has_expiring_pop |= self.entry(key).is_some_and(|entry| entry.expires_ms.is_some());
+    /// Returns the collection from which a command pops. The pop cannot be undone if the key may have expired
+    /// by then.
+    pub fn source_of_pop(&self, key: &[u8], kind: Type) -> Result<Option<Value<'_>>> {
+        let Some(entry) = self.entry(key) else { return Ok(None) };
+        if entry.value.kind() != kind {
+            return Err(WRONG_TYPE);
+        }
+        self.has_expiring_pop.update(|has| has || entry.expires_ms.is_some());
+        Ok(Some(entry.value))
     }
 
     /// Deletes a collection that has lost its last element. Strings and streams may be empty.

@@ -5,7 +5,7 @@ use quorate_cache::Request;
 use quorate_commands::{ClientId, Response};
 use quorate_node::groups::GroupId;
 use quorate_protocol::layout;
-use quorate_redis_cluster::{Readers, Reading};
+use quorate_redis_cluster::{MapId, Readers, Reading};
 
 use crate::health::Health;
 
@@ -13,16 +13,15 @@ use crate::health::Health;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProgramMaps {
     pub program: u64,
-    map: u64,
-    masters: u64,
-    guards: u64,
+    pub map: MapId,
+    is_mixed: bool,
 }
 
-layout!(struct ProgramMaps { program, map, masters, guards });
+layout!(struct ProgramMaps { program, map, is_mixed });
 
 impl ProgramMaps {
-    pub fn new(program: u64, Reading { map, masters, guards }: Reading) -> Self {
-        ProgramMaps { program, map, masters, guards }
+    pub fn new(program: u64, Reading { map, is_mixed }: Reading) -> Self {
+        ProgramMaps { program, map, is_mixed }
     }
 
     pub fn of(readers: &Readers) -> Vec<ProgramMaps> {
@@ -30,7 +29,7 @@ impl ProgramMaps {
     }
 
     pub fn reading(&self) -> Reading {
-        Reading { map: self.map, masters: self.masters, guards: self.guards }
+        Reading { map: self.map, is_mixed: self.is_mixed }
     }
 }
 
@@ -114,7 +113,8 @@ pub enum Message {
     /// A program has sent `CLUSTER FORGET-MAPS` under this map. It needs level 8.
     MapsForgotten {
         group: GroupId,
-        current: ProgramMaps,
+        program: u64,
+        current: MapId,
     },
 }
 
@@ -134,7 +134,7 @@ layout!(enum Message "message of a cache's link" {
     12 => UnmetSettings { group, text },
     70 => Stall { group, text },
     80 => MapsRead { group, maps, is_new },
-    81 => MapsForgotten { group, current },
+    81 => MapsForgotten { group, program, current },
 });
 
 impl Message {
@@ -218,11 +218,11 @@ mod tests {
 
     #[test]
     fn the_encodings_are_those_of_level_8() {
-        let current = ProgramMaps::new(2, Reading { map: 3, masters: 4, guards: 5 });
+        let maps = vec![ProgramMaps::new(2, Reading { map: 3, is_mixed: true })];
         let answer = quorate_commands::Answer { has_expiring_pop: true, ..Default::default() };
         let messages = [
-            Message::MapsRead { group: 1, maps: vec![current.clone()], is_new: true },
-            Message::MapsForgotten { group: 1, current },
+            Message::MapsRead { group: 1, maps, is_new: true },
+            Message::MapsForgotten { group: 1, program: 2, current: 3 },
             Message::Response { group: 1, client: 2, attachment: 3, response: Response::Answer(answer) },
         ];
         check("tests/encodings/link-level-8.txt", &Form::of(variant), messages);

@@ -10,7 +10,9 @@ use alloc::vec::Vec;
 use quorate_resp::{Reply, parse_integer, split_request};
 use quorate_table::{DATABASES, Edit, SYSTEM};
 
-use super::{ATTEMPT, MALFORMED, PIECES, STEP, check_not_restoring, check_operator, pieces, store_piece};
+use super::{
+    ATTEMPT, MALFORMED, PIECES, STEP, check_not_restoring, check_operator, store_piece, system_list,
+};
 use crate::args::{integer, is};
 use crate::command::Args;
 use crate::database::{IMPORT, IS_OPEN};
@@ -97,7 +99,7 @@ pub(super) fn switch(engine: &mut Engine, client: &mut Client, args: Args, reply
 
 /// Executes a batch. The error of a request is preceded by `REFUSED` and its offset in the batch.
 fn run(engine: &mut Engine, client: &mut Client, last_piece: &[u8]) -> Result {
-    let batch = [&pieces(&engine.db)[..], &[last_piece]].concat().concat();
+    let batch = [&system_list(&engine.db, PIECES)[..], &[last_piece]].concat().concat();
     engine.db.write_in(SYSTEM, PIECES, Edit::Delete);
     let mut rest = &batch[..];
     let mut args = Vec::new();

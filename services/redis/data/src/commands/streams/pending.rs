@@ -173,6 +173,8 @@ impl Claim {
             db.notify(Class::Stream, "xgroup-createconsumer", key);
         }
         if self.last_id > last_delivered {
+            // A source replicates a read as a claim, without the count. The old one would give a wrong lag.
+            let entries_read = entries_read.filter(|_| !db.is_importing);
             db.write_unwatched(key, Edit::SetGroup { group, last_delivered: self.last_id, entries_read });
         }
         let delivered_ms = self.delivered_ms;
