@@ -25,6 +25,11 @@ impl<S: Resource> State<S> {
         !self.prepared.is_empty()
     }
 
+    /// Returns the transactions that are prepared and not decided, each with its work.
+    pub fn prepared_work(&self) -> impl Iterator<Item = (TxnId, &Work)> {
+        self.prepared.iter().map(|(txn, prepared)| (*txn, &prepared.work))
+    }
+
     /// Returns true if a prepared transaction holds a lock that conflicts with the reads or writes of `work`.
     pub fn conflicts(&self, work: &Work) -> bool {
         self.has_locks() && !self.locks.conflicts(TxnId::default(), work).is_empty()

@@ -59,7 +59,8 @@ pub enum Right {
     Manage,
     /// See that a topic exists, with its offsets and settings. Requires any ACL for one of these two.
     Describe,
-    /// Do anything with a consumer group. Requires the ACL to write `group/NAME`.
+    /// Do anything with a consumer group. Requires the ACL to write `group/NAME`. Changing or deleting its
+    /// offsets also needs `Consume` for their topics.
     Group,
     /// Do anything with a transactional id. Requires the ACL to write `transaction/NAME`.
     Transaction,

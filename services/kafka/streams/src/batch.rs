@@ -58,6 +58,11 @@ impl Header {
         records: 0,
     };
 
+    /// Returns true if the producer id is the [tag](crate::outbox::tag) of a transaction with keys.
+    pub fn is_tagged(&self) -> bool {
+        self.producer < -1
+    }
+
     /// Parses the header of the first batch in `data`. Returns `None` unless `data` holds that whole batch.
     pub fn parse(data: &[u8]) -> Option<Header> {
         let header: &[u8; HEADER_BYTES] = data.first_chunk()?;

@@ -390,12 +390,23 @@ fn serve(
             return delete_offsets(name, group.subscriptions(), &partitions).map(Some);
         }
         GroupCall::Describe => GroupAnswer::Described { state: group.state(), group: group.record() },
-        GroupCall::Delete if group.state() != GroupState::Empty => return Err(Error::GroupNotEmpty),
-        GroupCall::Delete => return Ok(Some((Command::DeleteGroup(name.into()), GroupAnswer::Done))),
+        GroupCall::Delete | GroupCall::DeleteWithin(_) => {
+            if group.state() != GroupState::Empty {
+                return Err(Error::GroupNotEmpty);
+            }
+            return Ok(Some((deletion(name, call), GroupAnswer::Done)));
+        }
         _ => return Err(Error::Internal),
     };
     answers.push((token, Ok(answer)));
     Ok(None)
+}
+
+fn deletion(name: &str, call: GroupCall) -> Command {
+    match call {
+        GroupCall::DeleteWithin(topics) => Command::DeleteGroupWithin { name: name.into(), topics },
+        _ => Command::DeleteGroup(name.into()),
+    }
 }
 
 fn delete_offsets(

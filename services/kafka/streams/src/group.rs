@@ -12,7 +12,7 @@ use quorate_protocol::layout;
 
 use crate::consumer::MemberRequest;
 use crate::error::Error;
-use crate::topic::PartitionId;
+use crate::topic::{PartitionId, TopicId};
 use crate::transaction::Ticket;
 
 /// The position that a consumer group has committed in a partition.
@@ -159,6 +159,15 @@ pub enum GroupCall {
         offsets: Vec<(PartitionId, Offset)>,
         ticket: Ticket,
     },
+    /// Like `Delete`, if the group has offsets only in these topics. Needs level 8.
+    DeleteWithin(BTreeSet<TopicId>),
+}
+
+impl GroupOffsets {
+    /// Returns the topics with a committed or a pending offset.
+    pub(crate) fn topics(&self) -> BTreeSet<TopicId> {
+        self.committed.iter().map(|(id, _)| id).chain(&self.pending).map(|id| id.topic).collect()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -305,6 +314,7 @@ layout!(enum GroupCall "group: unknown call" {
     54 => Configure(edits),
     55 => ListConfigured,
     100 => CommitOnConnection { connection, is_confirmed, identity, generation, offsets, ticket },
+    101 => DeleteWithin(topics),
 });
 layout!(enum GroupAnswer "group: unknown answer" {
     1 => Done,

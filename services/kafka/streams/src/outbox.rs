@@ -4,7 +4,7 @@
 //! The shard is a participant of atomic commit (`quorate-commit`), and never the coordinator. It keeps a
 //! prepared [`Part`] outside its partitions, and assigns offsets when it applies the decision. So these are
 //! not Kafka's [transactions](crate::transaction): they leave no markers and no aborted records, and neither
-//! producers nor consumers wait for them.
+//! producers nor fetches wait for them.
 //!
 //! # Invariants
 //!
@@ -15,6 +15,13 @@
 //! Invariant 2 needs a lock on each record's key. Without the lock, the next transaction's decision could
 //! overtake a delayed decision, and the newest record would describe an old value. The locks block only other
 //! transactions with keys.
+//!
+//! # Reading whole transactions
+//!
+//! The shards append one after the other. Two things let a reader of several partitions find all records of
+//! a transaction: its batches share a [`tag`], and [`decided_bounds`](crate::Streams::decided_bounds) waits
+//! for what is prepared. By invariant 1, these bounds include every transaction of which any record could be
+//! read before the call.
 //!
 //! # Caveats
 //!
@@ -56,6 +63,12 @@ impl Part {
         let locks: BTreeSet<Span> = keys.into_iter().map(lock).collect();
         Work { reads: Vec::new(), writes: locks.into_iter().collect(), payload: Writer::whole(self) }
     }
+}
+
+/// Makes the producer id of a transaction's batches from a random number. It is below -1, which stands for no
+/// producer. Shards and Kafka's clients treat all negative ids alike.
+pub fn tag(random: u64) -> i64 {
+    -2 - (random >> 2) as i64
 }
 
 pub(crate) fn encode_offsets(offsets: Vec<(PartitionId, i64)>) -> Bytes {

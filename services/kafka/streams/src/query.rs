@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use quorate_commit::TxnId;
 use quorate_protocol::layout;
 use quorate_volumes::{Blob, BlobId, ChangePage, ChangesSince};
 
@@ -132,6 +133,9 @@ pub enum Query {
     /// Asks for a time after which the shard has lost no writes, which is 0 if it has never lost any. The
     /// answer is `None` while the shard needs an [`Upgrade`](crate::Command::Upgrade).
     LastLoss,
+    /// Asks for the undecided [transactions with keys](crate::outbox), with each partition to which they may
+    /// append. Needs level 8.
+    Prepared,
 }
 
 /// The offsets and the size of a partition.
@@ -229,6 +233,7 @@ pub enum Answer {
     Limits(Option<Limits>),
     Fences(Vec<Fence>),
     LastLoss(Option<u64>),
+    Prepared(Vec<(PartitionId, TxnId)>),
 }
 
 layout!(struct Read { partition, offset, max_bytes, is_committed });
@@ -266,6 +271,7 @@ layout!(enum Query "shard: unknown query" {
     90 => Cursors(partitions),
     91 => Counts(positions),
     100 => LastLoss,
+    101 => Prepared,
 });
 layout!(enum Answer "shard: unknown answer" {
     1 => Catalog(catalog <- take_shared),
@@ -291,4 +297,5 @@ layout!(enum Answer "shard: unknown answer" {
     90 => Cursors(results),
     91 => Counts(results),
     100 => LastLoss(time_ms),
+    101 => Prepared(appends),
 });

@@ -1,6 +1,6 @@
 //! Tests transactions that change keys and append records to topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,10 +12,13 @@ use quorate_api::proto::etcdserverpb::{Compare, RequestOp};
 use quorate_api::proto::quorate as pb;
 use quorate_harness::raw::{self, Raw};
 use quorate_harness::{Cluster, TIMEOUT, process, wait_until};
+use quorate_kafka::messages::list_offsets;
 use quorate_protocol::Random;
+use quorate_streams::batch;
 use tonic::Status;
 
-use super::start;
+use super::client::{LATEST, fetching, listing};
+use super::{client, start};
 use crate::common::quorate;
 
 /// One more than the number of a shard's replicas, so that for each shard some member has no replica.
@@ -161,6 +164,48 @@ async fn has_no_doubts(members: &[Raw]) -> bool {
         }
     }
     true
+}
+
+/// A reader needs both properties to see each transaction whole.
+#[test]
+fn committed_ends_include_what_another_partition_has_shown_and_batches_name_their_transaction() {
+    const TRANSACTIONS: usize = 100;
+    let cluster = start(1);
+    let mut kafka = client(&cluster, &[0]);
+    kafka.create_topic("ledger", 2, &[]);
+    let record = |partition| pb::TransactionRecord { partition, has_partition: true, ..Default::default() };
+    let part = pb::TransactionPart {
+        keyspace: "topic/ledger".into(),
+        success_records: vec![record(0), record(1)],
+        ..Default::default()
+    };
+    let request = pb::TransactionCommitRequest { parts: vec![part], ..Default::default() };
+    let endpoint = cluster.endpoint(0);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            quorate_harness::run_async(async {
+                let member = raw::at(&endpoint);
+                for _ in 0..TRANSACTIONS {
+                    member.call(request.clone()).await.expect("committed");
+                }
+            });
+        });
+        for index in [0, 1].into_iter().cycle().take_while(|_| !writer.is_finished()) {
+            let shown = kafka.offset("ledger", 1 - index, LATEST).expect("an end");
+            let request = list_offsets::Request { isolation_level: 1, ..listing("ledger", index, LATEST) };
+            let answer = kafka.retry(7, &request, |it| it.topics[0].partitions[0].error);
+            let end = answer.topics[0].partitions[0].offset;
+            assert!(end >= shown, "partition {index} ends at {end}, after the other has shown {shown}");
+        }
+    });
+    let [debits, credits] = [0, 1].map(|index| {
+        assert_eq!(kafka.fetch_all("ledger", index).len(), TRANSACTIONS);
+        let answer = kafka.retry(12, &fetching("ledger", index, 0), |it| it.topics[0].partitions[0].error);
+        let batches = batch::split(answer.topics[0].partitions[0].records.0.concat().into());
+        BTreeSet::from_iter(batches.filter(|(it, _)| it.is_tagged()).map(|(it, _)| it.producer))
+    });
+    assert_eq!(debits.len(), TRANSACTIONS);
+    assert_eq!(debits, credits);
 }
 
 mod long {

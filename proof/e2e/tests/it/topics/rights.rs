@@ -3,10 +3,11 @@
 use quorate_harness::Cluster;
 use quorate_kafka::Code;
 use quorate_kafka::messages::{
-    Request, describe_log_dirs, list_groups, list_transactions, metadata, sasl_authenticate,
+    Request, delete_groups, describe_log_dirs, list_groups, list_transactions, metadata, sasl_authenticate,
 };
 
 use super::client::{Connection, LATEST, production};
+use super::commands::assert_refused;
 use super::requests::assert_ends_connection;
 use super::samples::{self, GROUP, Need, Sample, TOPIC};
 use super::transactions::{initialization, transactional_batch};
@@ -176,4 +177,36 @@ fn a_new_password_ends_the_login(cluster: &Cluster, alice: &mut Connection, samp
     assert!(is_ended(alice));
     assert_eq!(logged_in(cluster, "first").1, Code::SASL_AUTHENTICATION_FAILED);
     check(&mut logged_in(cluster, "second").0, samples, Some(&[CONSUME]));
+}
+
+#[test]
+fn deleting_a_group_needs_the_right_to_consume_its_topics() {
+    let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
+    let mut root = client(&cluster, &[0]);
+    for topic in ["open", "secret"] {
+        root.create_topic(topic, 1, &[]);
+        assert_eq!(root.commit("g", topic, 0, 0), Code::NONE);
+    }
+    for line in [
+        "user add root:root-secret",
+        "user grant-role root root",
+        "user add alice:first",
+        "role add app",
+        "user grant-role alice app",
+        "role grant-acl app write group/g",
+        "role grant-acl app read topic/open",
+        "auth enable",
+    ] {
+        cluster.ok(0, &Vec::from_iter(line.split(' ')));
+    }
+    let (mut alice, _) = logged_in(&cluster, "first");
+    let request = delete_groups::Request { groups: vec!["g".into()] };
+    let mut delete = || alice.call(2, &request).expect("an answer").results[0].error;
+    assert_eq!(delete(), Code::GROUP_AUTHORIZATION_FAILED);
+    assert_refused(&cluster, 0, "topic groups --delete g --user alice:first", "may not consume");
+    // A topic in the trash keeps its offsets, and can come back.
+    as_root(&cluster, "topic delete secret");
+    assert_eq!(delete(), Code::GROUP_AUTHORIZATION_FAILED);
+    as_root(&cluster, "role grant-acl app read topic/secret");
+    assert_eq!(delete(), Code::NONE);
 }

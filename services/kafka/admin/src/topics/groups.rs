@@ -55,7 +55,12 @@ impl Call<'_> {
         if !self.streams.has_shards() {
             return Err(status_of(Error::NoSuchGroup));
         }
-        self.streams.coordinate(&name, GroupCall::Delete).await.map_err(status_of)?;
+        let can_consume = |topic: &str| self.check(Right::Consume, topic).is_ok();
+        if !self.streams.delete_group(&name, can_consume).await.map_err(status_of)? {
+            return Err(Status::permission_denied(
+                "quorate: permission denied: the group has offsets in a topic that this user may not consume",
+            ));
+        }
         Ok(pb::ConsumerGroupDeleteResponse {})
     }
 

@@ -11,7 +11,7 @@ use quorate_api::topics::{PART_PREFIX, partition_for};
 use quorate_commit::{SiteId, Work};
 use quorate_kafka::Right;
 use quorate_kafka::records::{self, Record};
-use quorate_streams::outbox::{Part, decode_offsets};
+use quorate_streams::outbox::{Part, decode_offsets, tag};
 use quorate_streams::{Append, Counted, PartitionId, Topic};
 use tonic::Status;
 
@@ -26,6 +26,8 @@ type RecordKey<'r> = (PartitionId, &'r [u8]);
 #[derive(Default)]
 struct Plan<'r> {
     time_ms: u64,
+    /// The [`tag`] of all batches. A transaction with a single record needs none.
+    tag: Option<i64>,
     /// Maps a shard's number to the shard's part of the transaction, and to the keys of that part's records.
     shards: BTreeMap<u8, (Part, Vec<RecordKey<'r>>)>,
     /// The place of each record in the request. The key is the name of the request's part, and a flag: true
@@ -70,7 +72,7 @@ impl<'r> Plan<'r> {
         }
         for ((shard, partition), records) in batches {
             let batch = call
-                .admit_batch(records::build(&records, None), topic, now_ms)
+                .admit_batch(records::build(&records, self.tag.map(|tag| (tag, -1, -1))), topic, now_ms)
                 .await?
                 .map_err(|why| invalid(format!("topic {}: {why}", topic.name)))?;
             let (part, keys) = self.shards.entry(shard).or_default();
@@ -90,7 +92,8 @@ impl<'r> Plan<'r> {
 
 impl Call<'_> {
     async fn plan<'r>(&self, parts: &'r [pb::TransactionPart]) -> Result<Plan<'r>, Status> {
-        let mut plan = Plan::default();
+        let count: usize = parts.iter().map(|it| it.success_records.len() + it.failure_records.len()).sum();
+        let mut plan = Plan { tag: (count > 1).then(|| tag(quorate_node::entropy())), ..Plan::default() };
         let mut names = BTreeSet::new();
         for part in parts {
             if !names.insert(&part.keyspace) {

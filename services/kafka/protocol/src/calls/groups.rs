@@ -56,9 +56,7 @@ impl Call<'_> {
         let right = if matches!(call, GroupCall::Describe) { Right::DescribeGroup } else { Right::Group };
         self.check_group_for(right, group)?;
         // As in Kafka, the consumer group with the empty name can have offsets, but no members.
-        if group.is_empty()
-            && !matches!(call, GroupCall::Commit { .. } | GroupCall::Describe | GroupCall::Delete)
-        {
+        if group.is_empty() && !matches!(call, GroupCall::Commit { .. } | GroupCall::Describe) {
             return Err(Code::INVALID_GROUP_ID);
         }
         self.service.streams.coordinate(group, call).await.map_err(Code::of_group)
@@ -331,11 +329,19 @@ impl Call<'_> {
         }
     }
 
+    async fn delete_group(&self, group: &str) -> Result<(), Code> {
+        self.check_group(group)?;
+        let can_consume = |topic: &str| self.rights.has(Right::Consume, topic);
+        let is_deleted =
+            self.service.streams.delete_group(group, can_consume).await.map_err(Code::of_group)?;
+        is_deleted.then_some(()).ok_or(Code::GROUP_AUTHORIZATION_FAILED)
+    }
+
     pub(super) async fn delete_groups(&self, mut request: delete_groups::Request) -> delete_groups::Response {
         keep_first(&mut request.groups, String::clone);
         let mut response = delete_groups::Response::default();
         for group in request.groups {
-            let error = code_of(&self.coordinate(&group, GroupCall::Delete).await);
+            let error = code_of(&self.delete_group(&group).await);
             self.record("group delete", &group, error);
             response.results.push(delete_groups::ResponseResult { group, error, message: None });
         }

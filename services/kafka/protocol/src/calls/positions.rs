@@ -41,15 +41,20 @@ const NOT_FOUND: Position = (-1, -1);
 
 impl Call<'_> {
     /// Looks up each pair of topic and partition index in `named`. Returns each partition's shard number, id
-    /// and `Bounds`.
+    /// and `Bounds`. If `is_decided`, prepared transactions with keys are waited for.
     pub(super) async fn bounds(
         &self,
         named: Vec<(Key<'_>, i32)>,
+        is_decided: bool,
     ) -> Vec<Result<(u8, PartitionId, Bounds), Code>> {
         let known = self.topics_with(named.clone()).await;
         let find = |(key, index)| known.partition(known.topic(key, Right::Describe), index);
         let read = |partitions: Vec<(u8, PartitionId)>| async {
-            let bounds = map_errors(self.service.streams.bounds(partitions.clone()).await, Code::of_read);
+            let bounds = match is_decided {
+                true => self.service.streams.decided_bounds(partitions.clone()).await,
+                false => self.service.streams.bounds(partitions.clone()).await,
+            };
+            let bounds = map_errors(bounds, Code::of_read);
             partitions.into_iter().zip(bounds).map(|((shard, id), bounds)| Ok((shard, id, bounds?))).collect()
         };
         on_accepted(named.into_iter().map(find).collect(), read).await
@@ -63,8 +68,9 @@ impl Call<'_> {
             .flat_map(|it| it.partitions.iter().map(|at| (Key::Name(&it.name), at.index)));
         let named: Vec<(Key<'_>, i32)> = named.collect();
         let once = refuse_duplicates(named.clone().into_iter());
-        let mut found = self.bounds(named).await.into_iter();
         let is_committed = request.isolation_level == READ_COMMITTED;
+        let asks_end = request.topics.iter().flat_map(|it| &it.partitions).any(|it| it.timestamp == LATEST);
+        let mut found = self.bounds(named, is_committed && asks_end).await.into_iter();
         let mut response = Response::default();
         for topic in &request.topics {
             let mut partitions = Vec::new();
@@ -128,7 +134,7 @@ impl Call<'_> {
             .topics
             .iter()
             .flat_map(|it| it.partitions.iter().map(|at| (Key::Name(&it.name), at.index)));
-        let mut found = self.bounds(named.collect()).await.into_iter();
+        let mut found = self.bounds(named.collect(), false).await.into_iter();
         let answer = |(asked, found): (&RequestPartition, Result<(u8, PartitionId, Bounds), Code>)| {
             let (leader_epoch, end_offset) = match found {
                 Ok((.., bounds)) if asked.leader_epoch >= 0 => (0, bounds.end_offset),

@@ -75,14 +75,17 @@ impl Coordinator {
             GroupCall::Describe => {
                 Served::Now(GroupAnswer::Consumers { state: group.state().into(), group: group.describe() })
             }
-            GroupCall::Delete if !group.is_empty() => return Err(Error::GroupNotEmpty),
-            GroupCall::Delete if !hosted.is_saving() => {
-                Served::AfterCommand(Command::DeleteGroup(name.into()).into(), done)
+            GroupCall::Delete | GroupCall::DeleteWithin(_) if !group.is_empty() => {
+                return Err(Error::GroupNotEmpty);
             }
-            // Such a join or heartbeat comes from a member of the cluster that has yet to learn of its level.
-            GroupCall::Delete | GroupCall::Join(_) | GroupCall::Heartbeat { .. } => {
+            GroupCall::Delete | GroupCall::DeleteWithin(_) if hosted.is_saving() => {
                 return Err(Error::Unavailable);
             }
+            GroupCall::Delete | GroupCall::DeleteWithin(_) => {
+                Served::AfterCommand(super::deletion(name, call).into(), done)
+            }
+            // Such a join or heartbeat comes from a member of the cluster that has yet to learn of its level.
+            GroupCall::Join(_) | GroupCall::Heartbeat { .. } => return Err(Error::Unavailable),
             _ => return Err(Error::Internal),
         })
     }

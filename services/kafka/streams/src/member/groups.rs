@@ -29,6 +29,23 @@ impl Streams {
         }
     }
 
+    /// Deletes an empty consumer group. Returns false, and changes nothing, if it has an offset in a topic
+    /// whose name `can_consume` refuses. Topics in the trash count.
+    ///
+    /// # Errors
+    /// Fails like [`coordinate`](Self::coordinate). A first commit in another topic, after the check, gives
+    /// [`Error::GroupNotEmpty`].
+    pub async fn delete_group(&self, group: &str, can_consume: impl Fn(&str) -> bool) -> Result<bool, Error> {
+        let topics = self.offsets(group, None).await?.topics();
+        // The catalog is read second, so a topic that it lacks has been deleted.
+        let catalog = self.catalog().await?;
+        if !topics.iter().filter_map(|id| catalog.kept(*id).ok()).all(|it| can_consume(&it.topic.name)) {
+            return Ok(false);
+        }
+        let call = if self.dates_losses() { GroupCall::DeleteWithin(topics) } else { GroupCall::Delete };
+        self.coordinate(group, call).await.map(|_| true)
+    }
+
     /// Returns the consumer groups of all shards, ordered by name.
     ///
     /// # Errors

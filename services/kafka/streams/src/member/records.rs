@@ -24,6 +24,10 @@ use crate::transaction::Aborted;
 /// The interval at which a waiting fetch polls a shard that has no replica on this member.
 const POLL_MS: u64 = 50;
 
+/// How long, and at which interval, [`Streams::decided_bounds`] asks whether a transaction is decided.
+const DECISION_TIMEOUT_MS: u64 = 2_000;
+const DECISION_POLL_MS: u64 = 5;
+
 /// After this many rounds of one fetch, the least number of partitions in a round doubles each time.
 const EXACT_ROUNDS: u32 = 16;
 
@@ -106,6 +110,33 @@ impl Streams {
     pub async fn bounds(&self, partitions: Vec<(u8, PartitionId)>) -> Vec<Result<Bounds, Error>> {
         self.on_shards(partitions, |shard, ids| async move {
             ask!(shard, Query::Bounds(ids), Answer::Bounds(results) => results)
+        })
+        .await
+    }
+
+    /// Like `bounds`, after the [transactions with keys](crate::outbox) that are now prepared for a partition
+    /// are decided. Later ones are not waited for. A partition whose transaction stays in doubt gets
+    /// [`Error::Unavailable`].
+    pub async fn decided_bounds(&self, partitions: Vec<(u8, PartitionId)>) -> Vec<Result<Bounds, Error>> {
+        if !self.dates_losses() {
+            return self.bounds(partitions).await;
+        }
+        self.on_shards(partitions, |shard, ids: Vec<PartitionId>| async move {
+            let deadline_ms = self.volumes.now_ms() + DECISION_TIMEOUT_MS;
+            let mut awaited = ask!(shard, Query::Prepared, Answer::Prepared(appends) => appends)?;
+            awaited.retain(|(id, _)| ids.contains(id));
+            while !awaited.is_empty() && self.volumes.now_ms() < deadline_ms {
+                self.sleep(DECISION_POLL_MS).await;
+                let prepared = ask!(shard, Query::Prepared, Answer::Prepared(appends) => appends)?;
+                awaited.retain(|append| prepared.contains(append));
+            }
+            let mut results = ask!(shard, Query::Bounds(ids.clone()), Answer::Bounds(results) => results)?;
+            for (id, result) in ids.iter().zip(&mut results) {
+                if awaited.iter().any(|(waiting, _)| waiting == id) {
+                    *result = Err(Error::Unavailable);
+                }
+            }
+            Ok(results)
         })
         .await
     }

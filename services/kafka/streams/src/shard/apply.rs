@@ -4,6 +4,7 @@
 //! trim, which imports and copies include; the replacement of segments by a compaction; and the closing of a
 //! deleted topic.
 
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -50,13 +51,11 @@ impl<S: Storage> ShardState<S> {
     fn dispatch(&mut self, time_ms: u64, is_recent: bool, command: Command, writes: &mut Writes) -> Outcome {
         let mut outcome = Outcome::Done;
         match command {
-            Command::Append(all) => {
-                let append = |it| self.append(it, time_ms, is_recent, writes);
-                outcome = Outcome::Appended(all.iter().map(append).collect());
-            }
+            Command::Append(all) => outcome = self.append_all(&all, time_ms, is_recent, writes),
             Command::Offload(all) => outcome = each(&all, |it| self.offload(it, writes)),
             Command::Trim(all) => outcome = self.trim_all(&all, writes),
-            Command::Sweep { now_ms } => self.sweep(now_ms, time_ms, writes),
+            Command::Sweep { now_ms } => self.sweep(now_ms, &BTreeMap::new(), time_ms, writes),
+            Command::SweepExtended { now_ms, extensions } => self.sweep(now_ms, &extensions, time_ms, writes),
             Command::CloseTopics(topics) => self.close(&topics, writes),
             Command::Catalog(all) => outcome = each(all, |it| self.change(it, None, time_ms, writes)),
             Command::CatalogWithQuotas(all) => {
@@ -75,9 +74,9 @@ impl<S: Storage> ShardState<S> {
             Command::StoreConsumers { name, changes } => self.store_consumers(&name, changes, writes),
             Command::ConfigureGroup { name, edits } => self.configure_group(&name, &edits, writes),
             Command::SetOffsets { group, offsets } => outcome = self.commit_offsets(&group, offsets, writes),
-            Command::DeleteGroup(name) => {
-                self.release_offsets(&name, None, writes);
-                self.delete_group(&name, writes);
+            Command::DeleteGroup(name) => outcome = self.drop_group(&name, None, writes),
+            Command::DeleteGroupWithin { name, topics } => {
+                outcome = self.drop_group(&name, Some(&topics), writes);
             }
             Command::Import(it) => outcome = Outcome::Each([self.import(&it, time_ms, writes).err()].into()),
             Command::ImportOffsets(offsets) => self.import_offsets(offsets, writes),
@@ -106,6 +105,10 @@ impl<S: Storage> ShardState<S> {
             Command::MoveOwned(step) => self.move_owned(&step, writes),
         }
         outcome
+    }
+
+    fn append_all(&mut self, all: &[Append], time_ms: u64, is_recent: bool, writes: &mut Writes) -> Outcome {
+        Outcome::Appended(all.iter().map(|it| self.append(it, time_ms, is_recent, writes)).collect())
     }
 
     fn trim_all(&mut self, all: &[(PartitionId, i64)], writes: &mut Writes) -> Outcome {
@@ -259,10 +262,10 @@ impl<S: Storage> ShardState<S> {
         self.replace_blobs(&Vec::from_iter(removed.iter().map(|segment| segment.blob.id)), None);
     }
 
-    fn sweep(&mut self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
+    fn sweep(&mut self, now_ms: u64, extensions: &BTreeMap<TopicId, u64>, time_ms: u64, writes: &mut Writes) {
         self.counters.epoch = self.counters.epoch.saturating_add(1);
         self.expire_producers(now_ms, writes);
-        self.expire_groups(now_ms, time_ms, writes);
+        self.expire_groups(now_ms, extensions, time_ms, writes);
         self.expire_transactions(now_ms, writes);
         self.expire_ended(now_ms, writes);
     }

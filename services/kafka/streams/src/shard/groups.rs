@@ -1,5 +1,6 @@
 //! The stored part of consumer groups: their members, assignments and committed offsets.
 
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -11,8 +12,9 @@ use super::state::ShardState;
 use super::writes::Writes;
 use crate::command::Outcome;
 use crate::copied::unmarked;
+use crate::error::Error;
 use crate::group::{GroupOffsets, GroupRecord, Offset};
-use crate::topic::PartitionId;
+use crate::topic::{PartitionId, TopicId};
 
 #[derive(Debug, Default)]
 pub(super) struct StoredGroup {
@@ -97,6 +99,21 @@ impl<S: Storage> ShardState<S> {
         }
     }
 
+    /// Deletes a group on request, unless it has committed or pending offsets outside the topics `within`.
+    pub(super) fn drop_group(
+        &mut self,
+        name: &str,
+        within: Option<&BTreeSet<TopicId>>,
+        writes: &mut Writes,
+    ) -> Outcome {
+        if within.is_some_and(|topics| !self.offsets(name, None).topics().is_subset(topics)) {
+            return Outcome::Each([Some(Error::GroupNotEmpty)].into());
+        }
+        self.release_offsets(name, None, writes);
+        self.delete_group(name, writes);
+        Outcome::Done
+    }
+
     pub(super) fn delete_group(&self, name: &str, writes: &mut Writes) {
         for key in self.keys(&keys::offsets(name), |_| true) {
             self.cancel_expiry(name, keys::partition_in(&key).unwrap_or_default().topic, writes);
@@ -107,21 +124,32 @@ impl<S: Storage> ShardState<S> {
     }
 
     /// Deletes the consumer groups without members that have been idle for too long, or that have no offsets.
-    /// A group stays while it has an offset of a topic in the trash.
+    /// A group stays while it has an offset of a topic in the trash, and for the longest of the `extensions`
+    /// of its topics.
     ///
     /// `now_ms` is a time that a majority of the cluster's clocks has reached. It is far too early if that
     /// majority includes a slow clock. An early time is safe for deciding that a group has expired, but not
     /// for starting an idle period. So that period starts no earlier than `time_ms`, when the sweep was
     /// proposed.
-    pub(super) fn expire_groups(&self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
+    pub(super) fn expire_groups(
+        &self,
+        now_ms: u64,
+        extensions: &BTreeMap<TopicId, u64>,
+        time_ms: u64,
+        writes: &mut Writes,
+    ) {
+        let expiry_ms = self.cluster_settings().offset_expiry_ms();
         for name in self.group_names().into_iter().filter(|name| !self.has_consumers(name)) {
             let key = keys::group(&name);
             let Some(stored) = self.get::<StoredGroup>(&key).filter(|it| it.record.members.is_empty()) else {
                 continue;
             };
+            let overdue_ms = now_ms.saturating_sub(stored.idle_since_ms).saturating_sub(expiry_ms);
+            let is_extended = |topic: TopicId| extensions.get(&topic).is_some_and(|ms| overdue_ms <= *ms);
             if stored.idle_since_ms == 0 {
                 writes.put(key, &StoredGroup { idle_since_ms: now_ms.max(time_ms), ..stored });
-            } else if now_ms.saturating_sub(stored.idle_since_ms) > self.cluster_settings().offset_expiry_ms()
+            } else if overdue_ms > 0
+                && !self.committed_topics(&name).any(is_extended)
                 && !self.has_fenced_offsets(&name)
                 || !self.has_offsets(&name)
             {

@@ -75,6 +75,8 @@ impl<S: Storage> ShardState<S> {
             Query::Unsubscribed { catalog, now_ms } => self.unsubscribed(catalog, *now_ms),
             Query::Limits => Answer::Limits(self.limits.clone()),
             Query::LastLoss => Answer::LastLoss(self.last_loss_ms()),
+            // Only a `ShardSite` has transactions with keys.
+            Query::Prepared => Answer::Prepared(Vec::new()),
             Query::Fences => Answer::Fences(self.fences.values().map(|stored| stored.fence).collect()),
         }
     }

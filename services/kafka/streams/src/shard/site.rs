@@ -13,6 +13,7 @@ use quorate_protocol::codec::{Malformed, Reader, Writer};
 use super::state::ShardState;
 use crate::command::{Command, Outcome};
 use crate::outbox::{Part, encode_offsets};
+use crate::query::{Answer, Query};
 use crate::topic::PartitionId;
 
 type Site<S> = quorate_commit::State<Data<S>>;
@@ -34,6 +35,18 @@ pub(super) struct Data<S> {
 }
 
 impl<S: Storage> ShardSite<S> {
+    pub fn query(&self, query: &Query) -> Answer {
+        if !matches!(query, Query::Prepared) {
+            return ShardState::query(self, query);
+        }
+        let mut appends = Vec::new();
+        for (txn, work) in self.site.prepared_work() {
+            let Part { success, failure, .. } = Reader::whole(work.payload.clone()).unwrap_or_default();
+            appends.extend(success.iter().chain(&failure).map(|append| (append.partition, txn)));
+        }
+        Answer::Prepared(appends)
+    }
+
     /// Returns the groups that take part in this shard's undecided transactions with keys.
     pub fn undecided_groups(&self) -> Vec<GroupId> {
         self.site.undecided_sites().map(group_of).collect()

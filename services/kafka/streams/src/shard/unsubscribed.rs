@@ -48,17 +48,25 @@ impl<S: Storage> ShardState<S> {
                 continue;
             };
             let is_unsubscribed = unsubscribed_by(&record, names);
-            let next = |id: &TopicId| self.first_committed_topic(&group, id.0.checked_add(1)?);
-            let due = core::iter::successors(self.first_committed_topic(&group, 0), next)
+            let due = self
+                .committed_topics(&group)
                 .filter_map(|id| catalog.by_id(id))
                 .filter(|it| match self.get::<u64>(&key(&group, it.id)) {
                     None => is_unsubscribed(&it.name),
-                    Some(since_ms) => since_ms < before_ms || !is_unsubscribed(&it.name),
+                    Some(since_ms) => {
+                        since_ms < before_ms.saturating_sub(catalog.offset_extension_ms(it.id))
+                            || !is_unsubscribed(&it.name)
+                    }
                 })
                 .map(|it| Unsubscribed { group: group.clone(), topic: it.id, topic_name: it.name.clone() });
             found.extend(due.take(MAX_ITEMS - found.len()));
         }
         Answer::Unsubscribed(found)
+    }
+
+    pub(super) fn committed_topics(&self, group: &str) -> impl Iterator<Item = TopicId> {
+        let next = move |id: &TopicId| self.first_committed_topic(group, id.0.checked_add(1)?);
+        core::iter::successors(self.first_committed_topic(group, 0), next)
     }
 
     fn first_committed_topic(&self, group: &str, least: u64) -> Option<TopicId> {

@@ -330,6 +330,16 @@ fn a_prepared_transaction_holds_up_neither_producers_nor_consumers_nor_a_deletio
 }
 
 #[test]
+fn a_shard_names_the_partitions_of_a_transaction_until_it_is_decided() {
+    let mut world = prepared();
+    world.restart(2);
+    let Answer::Prepared(appends) = world.shards[&2].1.state.query(&Query::Prepared) else { unreachable!() };
+    assert_eq!(Vec::from_iter(appends.iter().map(|(id, txn)| (*id, txn.number))), [(partition(1, 0), 1); 2]);
+    world.settle().unwrap();
+    assert_eq!(world.shards[&2].1.state.query(&Query::Prepared), Answer::Prepared(vec![]));
+}
+
+#[test]
 fn a_prepared_transaction_keeps_its_records_in_the_trash() {
     let mut world = prepared();
     world.shards.get_mut(&3).unwrap().1.apply(0, crate::trash::fence(TopicId(1), 1, true));

@@ -125,6 +125,55 @@ fn a_shard_that_has_missed_a_change_expires_nothing_by_its_stale_copy() {
 }
 
 #[test]
+fn offsets_last_as_long_as_their_records_unless_their_retention_is_set() {
+    let mut runner = Runner::new(1, None);
+    let cluster = runner.cluster.clone();
+    cluster.world().level = 8;
+    let topics = [
+        runner.create("default", 1, &[]),
+        runner.create("month", 1, &[("retention.ms", "2592000000")]),
+        runner.create("endless", 1, &[("retention.ms", "-1")]),
+        runner.create("compacted", 1, &[("cleanup.policy", "compact")]),
+    ];
+    let directory = cluster.world().directory.clone();
+    let id = |name| directory.get(&GroupKind::Shard.name(name)).unwrap().id;
+    // Each of the first shards has an empty group with one topic. The group in the last has a member, which
+    // reads none of its four topics.
+    let shards = ["0", "1", "2", "3", "4"].map(id);
+    for (shard, topic) in shards.iter().zip(&topics) {
+        cluster.world().commit(*shard, 0, commit(topic.id));
+        cluster.world().commit(shards[4], 0, commit(topic.id));
+    }
+    cluster.world().commit(shards[4], 0, subscribe(b'x'));
+    let counts = |runner: &mut Runner, days| {
+        skip_days(runner, days);
+        shards.map(|shard| committed(&cluster.world().log(shard).shard))
+    };
+    assert_eq!(counts(&mut runner, 0), [1, 1, 1, 1, 4]);
+    assert_eq!(counts(&mut runner, 8), [0, 1, 1, 1, 3]);
+    assert_eq!(counts(&mut runner, 29), [0, 1, 1, 1, 3]);
+    assert_eq!(counts(&mut runner, 31), [0, 0, 1, 1, 2]);
+    assert_eq!(counts(&mut runner, 1000), [0, 0, 1, 1, 2]);
+    cluster.world().commit(id(CATALOG), 0, first("offsets.retention.minutes=10080"));
+    assert_eq!(counts(&mut runner, 1000), [0; 5]);
+}
+
+#[test]
+fn a_group_is_not_deleted_with_an_offset_that_was_committed_after_the_check() {
+    let mut shard = Shard::new();
+    let topics = [TopicId(1), TopicId(2)];
+    let delete = |count: usize| Command::DeleteGroupWithin {
+        name: "g".into(),
+        topics: topics[..count].iter().copied().collect(),
+    };
+    topics.into_iter().for_each(|topic| _ = shard.apply(0, commit(topic)));
+    assert_eq!(shard.apply(0, delete(1)), Outcome::Each(vec![Some(Error::GroupNotEmpty)]));
+    assert_eq!(committed(&shard), 2);
+    assert_eq!(shard.apply(0, delete(2)), Outcome::Done);
+    assert_eq!(committed(&shard), 0);
+}
+
+#[test]
 fn offsets_of_an_unsubscribed_topic_expire_unless_it_is_used_or_trashed_meanwhile() {
     let b = TopicId(1025);
     let cases = [
