@@ -89,6 +89,11 @@ pub trait Kind: Send + Sync {
         false
     }
 
+    /// Returns true if a cluster with these settings keeps anonymous clients from the kind's groups.
+    fn is_protected(&self, settings: pb::SavedSettings) -> bool {
+        settings.authentication
+    }
+
     /// Names the credentials and rights that come back with a group, for all groups of the kind together.
     fn credentials(&self, _name: &str) -> Option<&'static str> {
         None

@@ -11,6 +11,7 @@
 //! cluster that was backed up.
 
 mod applications;
+mod protection;
 mod rights;
 
 use std::path::PathBuf;
@@ -22,6 +23,7 @@ use quorate_client::ClientError;
 use serde_json::json;
 use tonic::Code;
 
+use self::protection::Protection;
 use super::folder::Folder;
 use super::pool::{Name, Pool, Reader};
 use super::session::{Session, has_code, locked};
@@ -54,6 +56,9 @@ pub struct Restore {
     /// Let a restored application own the consumer groups that have its names already
     #[arg(long)]
     adopt: bool,
+    /// Restore a part of a backup although clients that it refused can then read it
+    #[arg(long)]
+    accept_open_target: bool,
 }
 
 /// The restore of one keyspace, bucket, topic, cache or virtual host.
@@ -78,7 +83,15 @@ pub struct Task<'a> {
 impl Restore {
     /// Returns the command `quorate restore DIR`, with these values of `--only` and `--as`.
     pub fn latest(dir: PathBuf, only: Vec<String>, new_name: Option<String>) -> Restore {
-        Restore { dir, run: "latest".into(), only, new_name, skip_damaged: false, adopt: false }
+        Restore {
+            dir,
+            run: "latest".into(),
+            only,
+            new_name,
+            skip_damaged: false,
+            adopt: false,
+            accept_open_target: false,
+        }
     }
 
     pub async fn run(self, context: &Context, kinds: Kinds) -> Result<()> {
@@ -91,8 +104,6 @@ impl Restore {
         let (run, manifest) = select::for_restore(session, &folder, &self.run, only)?;
         let entries = self.checked_entries(session, &manifest)?;
         let pb::BackupPlanResponse { settings, groups: ref existing, .. } = session.plan()?;
-        let is_closed = |settings: Option<pb::SavedSettings>| settings.is_some_and(|it| it.closed_keyspaces);
-        let needs_users = manifest.settings.is_some_and(|settings| settings.authentication);
         let pool = &Pool::of(&folder);
         rights::announce(session, &manifest, &entries);
         let mut restored = Vec::new();
@@ -103,6 +114,7 @@ impl Restore {
             applications::check(session, &manifest, &parts)?;
         }
         restore_revocations(session, &manifest)?;
+        let mut protection = None;
         for (&(group, entry), number) in entries.iter().zip(1..) {
             session.begin(format!("restoring {group} ({number} of {})", entries.len()), Some(entry.bytes));
             let name = self.new_name.as_deref().unwrap_or(group.name);
@@ -122,7 +134,10 @@ impl Restore {
                 only,
                 pool,
             };
-            match task.run() {
+            if !is_whole && !self.accept_open_target && protection.is_none() {
+                protection = Some(Protection::of(session)?);
+            }
+            match task.run(protection.as_ref()) {
                 Ok(()) => restored.push(group),
                 Err(error @ ClientError::Unreachable(_)) => return Err(error),
                 Err(error) => {
@@ -130,13 +145,10 @@ impl Restore {
                     failed.push(group.to_string());
                 }
             }
-            if is_whole && group.kind.has_cluster_users(name) {
-                if needs_users && !failed.is_empty() {
-                    check_protected(session)?;
-                }
-                failed.extend(restore_settings(session, manifest)?);
-                if is_closed(manifest.settings) && !is_closed(settings) && existing.len() > 1 {
-                    session.warn(NOW_CLOSED);
+            if group.kind.has_cluster_users(name) {
+                protection = None;
+                if is_whole {
+                    after_users(&task, settings, &mut failed)?;
                 }
             }
         }
@@ -219,6 +231,20 @@ fn restore_revocations(session: &Session, manifest: &pb::BackupManifest) -> Resu
     session.call(&pb::CertificateRevokeRequest { restored, ..Default::default() }).map(drop)
 }
 
+/// Continues a whole restore after the task for the cluster's users. The cluster had the settings `before`.
+fn after_users(task: &Task<'_>, before: Option<pb::SavedSettings>, failed: &mut Vec<String>) -> Result<()> {
+    let &Task { session, manifest, existing, .. } = task;
+    if manifest.settings.is_some_and(|settings| settings.authentication) && !failed.is_empty() {
+        check_protected(session)?;
+    }
+    failed.extend(restore_settings(session, manifest)?);
+    let is_closed = |settings: Option<pb::SavedSettings>| settings.is_some_and(|it| it.closed_keyspaces);
+    if is_closed(manifest.settings) && !is_closed(before) && existing.len() > 1 {
+        session.warn(NOW_CLOSED);
+    }
+    Ok(())
+}
+
 /// Fails unless the cluster has authentication on.
 fn check_protected(session: &Session) -> Result<()> {
     let refusal = "nothing else is restored, because the backup's users are not, and every client could read \
@@ -248,7 +274,8 @@ fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<
 }
 
 impl Task<'_> {
-    fn run(&self) -> Result<()> {
+    fn run(&self, protection: Option<&Protection>) -> Result<()> {
+        protection.map_or(Ok(()), |protection| protection.check(self))?;
         if self.entry.sha256.is_empty() {
             let failure = &self.entry.failure;
             return Err(ClientError::Input(format!(

@@ -60,6 +60,11 @@ pub fn narrow(
         };
         return Err(ClientError::Input(refusal));
     }
+    let selected =
+        Vec::from_iter(groups.iter().filter(|group| only.iter().any(|it| is_selected(**group, it))));
+    let names = manifest.applications.iter().map(application_name);
+    let owners = names.filter(|name| selected.iter().any(|group| group.kind.is_owned_by(name, group.name)));
+    manifest.owners.extend(owners.map(String::from));
     manifest.entries.retain(|entry| {
         session.group(entry.group.as_ref()).is_ok_and(|group| only.iter().any(|it| is_selected(group, it)))
     });

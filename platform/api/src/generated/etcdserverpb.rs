@@ -983,6 +983,9 @@ pub struct AuthStatusResponse {
     /// keyspace. `authRevision` is that of its own users.
     #[prost(bool, tag = "1001")]
     pub cluster_users: bool,
+    /// Not in etcd. The closed keyspace is an application's, so it admits only some of those users.
+    #[prost(bool, tag = "1002")]
+    pub application: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthenticateResponse {

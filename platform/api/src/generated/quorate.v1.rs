@@ -1759,6 +1759,9 @@ pub struct BackupManifest {
     /// See `TopicsPlanResponse`.
     #[prost(message, repeated, tag = "7")]
     pub broker_settings: ::prost::alloc::vec::Vec<SavedTopicSetting>,
+    /// In a run with `only`: the applications that own one of its groups, whether they are saved or not.
+    #[prost(string, repeated, tag = "8")]
+    pub owners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "10")]
     pub pins: ::prost::alloc::vec::Vec<SavedPin>,
 }

@@ -225,6 +225,28 @@ async fn a_replica_that_the_alarm_corrupt_names_neither_leads_nor_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_alarm_corrupt_stays_while_its_replica_cannot_be_compared() {
+    let mut cluster = Cluster::start(setup(3));
+    let leader = cluster.leader().await;
+    let named = (leader + 1) % 3;
+    let member_id = ids(&cluster)[named];
+    cluster.kill(named);
+    let member = cluster.raw(leader);
+    for member_id in [member_id, 0] {
+        let alarm = pb::AlarmType::Corrupt as i32;
+        let raise = pb::AlarmRequest { action: AlarmAction::Activate as i32, member_id, alarm };
+        wait_until!(member.call(raise).await.is_ok(), TIMEOUT, "it is not raised");
+    }
+    let said = || String::from_utf8(cluster.run(&[leader], &["alarm", "disarm"]).stderr).expect("text");
+    wait_until!(said().contains("the alarm CORRUPT stays"), TIMEOUT, "{}", said());
+    // The other replicas agree, so the alarm for all members is cleared.
+    cluster.retry(&[leader], &["get", "k"], TIMEOUT);
+    assert_eq!(cluster.ok(leader, &["alarm", "list"]), format!("memberID:{member_id} alarm:CORRUPT \n"));
+    cluster.retry(&[leader], &["alarm", "disarm", "--force"], TIMEOUT);
+    cluster.await_write(&[leader]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_replica_serves_while_it_is_unknown_which_one_differs() {
     let cluster = Cluster::start(setup(3));
     cluster.await_write(&[0]);

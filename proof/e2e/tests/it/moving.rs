@@ -3,6 +3,7 @@
 //! They look for it in `$ETCD_BIN` and on PATH. If there is none, they print a note and pass.
 
 mod busy;
+mod closed;
 mod limits;
 mod long;
 mod refusals;
@@ -35,10 +36,15 @@ async fn keep_alive(mut place: watch::Receiver<String>) {
         }
         let mut client = connect(&at).await;
         while !place.has_changed().expect("the test goes on") {
-            let (mut keeper, mut answers) = client.lease_keep_alive(KEPT).await.expect("a stream");
-            keeper.keep_alive().await.expect("sent");
-            let ttl = answers.message().await.expect("an answer").expect("an answer").ttl();
-            assert_eq!(ttl, 5, "the lease is there, at {at}");
+            let renew = async {
+                let (mut keeper, mut answers) = client.lease_keep_alive(KEPT).await?;
+                keeper.keep_alive().await.expect("sent");
+                answers.message().await
+            };
+            match renew.await {
+                Ok(answer) => assert_eq!(answer.expect("an answer").ttl(), 5, "the lease is there, at {at}"),
+                Err(error) => assert!(error.to_string().contains("corrupt cluster"), "{error}"),
+            }
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     }
@@ -366,7 +372,7 @@ async fn an_interrupted_move_opens_the_source_again() {
         // `quorate follow --switch` ended before the interrupt, so the source is closed to writes. Reopen it,
         // and try again.
         refused(&["put", "key", "again", "--endpoints", &from], 1);
-        ok(&["alarm", "disarm", "--endpoints", &from]);
+        ok(&["alarm", "disarm", "--reopen", "--endpoints", &from]);
     }
     panic!("no move was interrupted");
 }

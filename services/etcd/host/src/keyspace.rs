@@ -8,6 +8,7 @@ pub mod corruption;
 pub mod inputs;
 pub mod leases;
 pub mod members;
+pub mod moved;
 pub mod quota;
 pub mod requests;
 pub mod rights;
@@ -19,7 +20,6 @@ pub mod users;
 mod waits;
 pub mod watch_stream;
 pub mod watches;
-pub mod write_limit;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
@@ -37,7 +37,7 @@ use capacity::Capacity;
 use inputs::WatchInput;
 pub use quorate_admin::api_error;
 pub use quorate_authenticator as authenticator;
-use quorate_etcd_memory::KeyspaceMemory;
+use quorate_etcd_memory::{KeyspaceMemory, WriteLimit};
 use quorate_node::mailbox::Sender;
 use quorate_node::replica::apply::SharedMachine;
 use quorate_node::replica::proposals::Proposer;
@@ -45,7 +45,6 @@ use quorate_node::replica::waiters::Waiters;
 use quorate_node::replica::{MAX_REQUESTS, Replica};
 use quorate_node::{Cluster, NodeContext, entropy};
 use shared::Shared;
-use write_limit::WriteLimit;
 
 pub type StateMachine = Keyspace<Store>;
 
@@ -78,6 +77,7 @@ pub struct KeyspaceReplica {
     /// that can be read without a lock.
     is_closing: AtomicBool,
     pub(crate) is_trashed: AtomicBool,
+    has_moved: tokio::sync::watch::Sender<bool>,
     /// Wakes the task that expires leases, which sleeps while there are none.
     leases_due: Notify,
     /// Clients that wait for their commands to be applied.
@@ -129,6 +129,7 @@ impl KeyspaceReplica {
                 Arc::clone(state.auth()),
             ),
             is_closing: state.closes_keyspaces().into(),
+            has_moved: tokio::sync::watch::Sender::new(moved::has_moved(state.meta())),
             state: RwLock::new(state),
             is_trashed: false.into(),
             leases_due: Notify::new(),

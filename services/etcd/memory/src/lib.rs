@@ -8,12 +8,16 @@
 //! | responses, until they are written | the call [waits](Reservation); connections that do not read are closed |
 //! | streaming calls and watchers | a new one is refused |
 //! | events that wait for watch streams | history is not read; streams that are not read are ended |
+//!
+//! [`Window`] and [`WriteLimit`] limit how much of the shared log the writes of one keyspace can take.
 #![forbid(unsafe_code)]
 
 mod messages;
 mod request_buffer;
 mod reservation;
 mod sliced;
+mod window;
+mod write_limit;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,6 +34,8 @@ pub use messages::{Messages, PREFIX_BYTES};
 pub use request_buffer::{CountedInput, RequestBuffer};
 pub use reservation::Reservation;
 pub use sliced::Sliced;
+pub use window::Window;
+pub use write_limit::WriteLimit;
 
 /// A connection may hold this much for each purpose, whatever others hold.
 pub const GUARANTEED_BYTES: usize = 64 << 10;

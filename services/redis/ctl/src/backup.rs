@@ -46,6 +46,11 @@ impl Kind for CacheBackup {
         Some("the passwords and users of caches")
     }
 
+    /// A cache brings its own users along.
+    fn is_protected(&self, _: pb::SavedSettings) -> bool {
+        true
+    }
+
     fn file_name(&self, group: &pb::SavedGroup) -> String {
         format!("cache-{}.journal", group.name)
     }

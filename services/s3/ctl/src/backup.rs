@@ -22,6 +22,11 @@ impl Kind for BucketBackup {
         Some(if self.is_internal(name) { "the access keys" } else { "the policies of buckets" })
     }
 
+    /// A bucket always needs an access key.
+    fn is_protected(&self, _: pb::SavedSettings) -> bool {
+        true
+    }
+
     fn file_name(&self, group: &pb::SavedGroup) -> String {
         format!("bucket-{}.records", group.name)
     }

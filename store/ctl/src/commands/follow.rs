@@ -67,6 +67,9 @@ pub struct Follow {
     /// `root`, and read its data
     #[arg(long, requires = "switch")]
     accept_open_source: bool,
+    /// Copy to a target that admits clients whom the source refuses
+    #[arg(long)]
+    accept_open_target: bool,
 }
 
 /// The interval between checks of the source cluster's revision.
@@ -158,7 +161,9 @@ struct Following {
 
 impl Follow {
     async fn run(&self, options: &Options) -> Result<(), ClientError> {
-        let (source, target) = (self.from.over(options).client()?, self.to.over(options).client()?);
+        // A Quorate cluster that a move has closed serves only forced reads, watches and renewals.
+        let source = self.from.over(options).client()?.forced();
+        let target = self.to.over(options).client()?.forced();
         let has_common_endpoint = source.endpoints().iter().any(|it| target.endpoints().contains(it));
         if has_common_endpoint && source.keyspace() == target.keyspace() {
             return Err(same_cluster());
@@ -171,17 +176,15 @@ impl Follow {
             }
         }
         fill::wait_for(&target).await?;
-        if revision(&target).await? <= fill::EMPTY && revision(&source).await? > fill::EMPTY {
-            fill::load(&source, &target).await?;
-        }
+        fill::prepare(&source, &target, self.accept_open_target).await?;
         // From now on this command renews the target cluster's leases, so that none of them expires there.
         let leases = Leases::take_over(&source, &target).await?;
         let renewing = tokio::spawn(Arc::clone(&leases).keep_renewed());
         let was_source_closed = alarm::is_closed(&source).await?;
         if !self.switch && was_source_closed {
             say(&format!(
-                "the source is closed since an earlier move: --switch completes that, and `quorate alarm disarm --endpoints {}` \
-                 takes it back",
+                "the source is closed since an earlier move: --switch completes that, and `quorate alarm disarm --reopen \
+                 --endpoints {}` takes it back",
                 arguments(&source, "--keyspace")
             ));
         }

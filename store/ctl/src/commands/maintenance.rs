@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use quorate_api::MOVED;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::proto::etcdserverpb::downgrade_request::DowngradeAction;
-use quorate_client::ClientError;
+use quorate_client::{Client, ClientError};
 use serde_json::json;
 
 use super::answer::Plain;
@@ -42,19 +43,47 @@ pub struct Alarm {
 enum AlarmCommand {
     /// List the alarms
     List,
-    /// Clear all alarms, and print them; fix their cause first
-    Disarm,
+    /// Clear the alarms, and print them; fix their cause first
+    Disarm(Disarm),
+}
+
+#[derive(Debug, Clone, clap::Args)]
+struct Disarm {
+    /// Also open what `follow --switch` has closed. It lacks what the clients have written since
+    #[arg(long)]
+    reopen: bool,
+    /// Clear CORRUPT without comparing the replicas. One that differs then serves its data
+    #[arg(long)]
+    force: bool,
+}
+
+impl Disarm {
+    async fn clear(&self, client: &Client, alarm: pb::AlarmMember) -> Result<pb::AlarmResponse, ClientError> {
+        let pb::AlarmMember { member_id, alarm } = alarm;
+        let has_moved = member_id == MOVED;
+        // etcd does not know this alarm, and would clear it.
+        if has_moved && !self.reopen {
+            return Err(ClientError::Input(
+                "the clients have moved to another cluster, so this one stays closed; --reopen opens it, without \
+                 what they have written since"
+                    .into(),
+            ));
+        }
+        let client = if has_moved || self.force { client.forced() } else { client.clone() };
+        client.write(&pb::AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm }).await
+    }
 }
 
 impl Alarm {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let listed = context.client.read(&pb::AlarmRequest::default()).await?;
         let (mut header, mut alarms) = (listed.header, listed.alarms);
-        if matches!(self.action, AlarmCommand::Disarm) {
+        let mut result = Ok(());
+        if let AlarmCommand::Disarm(disarm) = &self.action {
             let mut disarmed = Vec::new();
-            for pb::AlarmMember { member_id, alarm } in alarms {
-                let request = pb::AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm };
-                disarmed.extend(context.client.write(&request).await?.alarms);
+            for alarm in alarms {
+                let cleared = disarm.clear(&context.client, alarm).await;
+                result = result.and(cleared.map(|answer| disarmed.extend(answer.alarms)));
             }
             (header, alarms) = (None, disarmed);
         }
@@ -63,7 +92,7 @@ impl Alarm {
         };
         let lines: Vec<String> = alarms.iter().map(line).collect();
         let json = json::alarms(header.as_ref(), &alarms);
-        context.output.show(&(&pb::AlarmResponse { header, alarms }, json), lines.concat())
+        context.output.show(&(&pb::AlarmResponse { header, alarms }, json), lines.concat()).and(result)
     }
 }
 

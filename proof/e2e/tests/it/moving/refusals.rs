@@ -99,7 +99,7 @@ fn the_printed_ways_back_name_the_keyspace() {
     let output = run(&["follow", "--from", &at, "--from-keyspace=shop", "--to", &at, "--switch"]);
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(said.contains(&format!("--from {at} --to {at} --to-keyspace shop --switch")), "{said}");
-    assert!(said.contains(&format!("disarm --endpoints {at} --keyspace shop")), "{said}");
+    assert!(said.contains(&format!("disarm --reopen --endpoints {at} --keyspace shop")), "{said}");
 }
 
 /// Forwards a connection. The first request to disarm an alarm gets no answer, and sets `is_held`.

@@ -84,6 +84,7 @@ async fn wake_after_the_switch(keyspace: &str) {
     }
     let all = || raw::range("\0", "\0");
     let copied = new.raw(0).call(all()).await.expect("keys").kvs;
+    let serving = serving.with(quorate_api::metadata::FORCE, "true");
     wait_until!(serving.call(all()).await.is_ok_and(|found| found.kvs == copied), TIMEOUT, "the keys differ");
 }
 
@@ -112,10 +113,10 @@ async fn a_transaction_with_a_moved_keyspace_changes_no_keyspace() {
             }
         }
     }
+    old.ok(0, &["alarm", "disarm", "--reopen", "--keyspace=shop"]);
     for keyspace in ["default", "shop"] {
         assert_eq!(old.ok(0, &["get", "late", "--keyspace", keyspace]), "");
     }
-    old.ok(0, &["alarm", "disarm", "--keyspace=shop"]);
     old.raw(0).call(put_across(&["default", "shop"], 0)).await.expect("no lock is left");
 }
 

@@ -22,7 +22,6 @@
 
 mod apart;
 mod inline;
-mod window;
 
 use std::sync::Arc;
 
@@ -41,7 +40,6 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use self::inline::{Inline, is_small, is_small_range};
-use self::window::Window;
 use super::closing;
 use super::counting::CountedReply;
 pub use super::reply::Reply;
@@ -54,7 +52,7 @@ use crate::keyspace::requests::Proposed;
 use crate::keyspace::{KeyspaceReplica, StateMachine};
 use crate::metrics::rpcs::Rpc;
 pub use quorate_etcd_memory::PREFIX_BYTES;
-use quorate_etcd_memory::Reservation;
+use quorate_etcd_memory::{Reservation, Window};
 use quorate_node::panics::contain;
 use quorate_node::replica::conditions::{Deadline, Waited};
 use quorate_node::replica::waiters::{Arrival, ByNumber, Inbox};
@@ -160,7 +158,7 @@ impl<R: Reply> Batch<R> {
     /// Adds a call to the batch, for the next `run`. Returns `reply` unused if the gRPC services must handle
     /// the call instead, which happens in these cases:
     /// * The message is malformed. The gRPC library then reports the error.
-    /// * The call requests a consistency level, or comes from a web page.
+    /// * The call requests a consistency level, or comes from a web page, or is a forced range.
     /// * This member has not yet applied the log entry that issued the call's token.
     /// * The member that relayed the call knows that keyspaces are closed, but this member does not yet.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
@@ -168,6 +166,7 @@ impl<R: Reply> Batch<R> {
             || closing::is_in_doubt(&self.group, context.headers)
             || context.headers.contains_key(&CONSISTENCY)
             || context.headers.contains_key(http::header::ORIGIN)
+            || method == Method::Range && context.headers.contains_key(quorate_api::metadata::FORCE)
         {
             return Some(reply);
         }
@@ -388,6 +387,7 @@ impl<R: Reply> Batch<R> {
         wait: &mut LockWait,
         state: &StateMachine,
     ) -> Result<Option<KvResponse>, ApiError> {
+        self.group.check_not_moved(read.is_serializable())?;
         let is_blocked = !read.is_serializable() && read.is_blocked(wait, state);
         if is_blocked || call.reply.is_congested() || !is_small(read, state) {
             return Ok(None);

@@ -210,7 +210,11 @@ impl pb::auth_server::Auth for Service {
         let (auth, header) = caller.read_auth().await?;
         let cluster_users = !auth.is_enabled() && caller.as_node().closed_by().is_some();
         let (enabled, auth_revision) = (auth.is_enabled() || cluster_users, auth.revision());
-        Ok(Response::new(pb::AuthStatusResponse { header, enabled, auth_revision, cluster_users }))
+        let closed = caller.as_node().closed_by().zip(caller.as_node().name());
+        let application =
+            closed.is_some_and(|(by, name)| by.authenticator.auth().applications().named(name).is_some());
+        let status = pb::AuthStatusResponse { header, enabled, auth_revision, cluster_users, application };
+        Ok(Response::new(status))
     }
 
     async fn authenticate(

@@ -203,6 +203,7 @@ impl pb::election_server::Election for Service {
             let result = tokio::select! {
                 result = caller.observe(&waiters, &answers) => result,
                 error = answers.rights.withdrawn(&group) => Err(error),
+                error = group.moved() => Err(error),
                 () = group.replica.shutdown.draining() => Err(ApiError::Stopped),
             };
             if let Err(error) = result {

@@ -12,6 +12,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
 use super::consistency::{Consistency, Served};
+use super::guards::is_forced;
 use super::operation::{KvRequest, KvResponse, Operation, Read, mismatched, written};
 use quorate_etcd_memory::{CallMemory, Reservation};
 
@@ -24,6 +25,7 @@ impl Caller<'_> {
         operation: Operation,
         consistency: Option<Consistency>,
         memory: Option<CallMemory>,
+        is_forced: bool,
     ) -> Result<Answered, Status> {
         let group = self.as_node();
         let deadline = self.deadline();
@@ -35,6 +37,7 @@ impl Caller<'_> {
                 if may_be_old || matches!(consistency, Some(Consistency::Bounded(_))) {
                     group.check_stale_read()?;
                 }
+                group.check_not_moved(is_forced || may_be_old)?;
                 let locks = (!may_be_old).then(LockWait::default);
                 (
                     read.answer_reserving(self.principal()?, group, locks, deadline, &mut reservation)
@@ -79,8 +82,9 @@ impl Service {
     async fn call<T: KvRequest>(&self, request: Request<T>) -> Result<Answered, Status> {
         let consistency = Consistency::of(request.metadata().as_ref())?;
         let memory = request.extensions().get().cloned();
+        let is_forced = is_forced(&request);
         let (caller, request) = self.admit(request)?;
-        caller.serve(request.operation(caller.as_node())?, consistency, memory).await
+        caller.serve(request.operation(caller.as_node())?, consistency, memory, is_forced).await
     }
 }
 
@@ -120,7 +124,7 @@ impl pb::kv_server::Kv for Service {
         if bounds.iter().any(|&bound| bound != 0) {
             return Err(Status::unimplemented("RangeStream does not support revision filters"));
         }
-        match caller.serve(request.operation(caller.as_node())?, consistency, memory).await? {
+        match caller.serve(request.operation(caller.as_node())?, consistency, memory, false).await? {
             (KvResponse::Range(answer), served) => {
                 let messages: Self::RangeStreamStream =
                     Box::pin(tokio_stream::iter(chunks(answer).into_iter().map(Ok)));

@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::admission::{Caller, Service};
 use super::credentials::StreamCredentials;
+use super::guards::is_forced;
 use super::pacing::paced;
 use crate::keyspace::users::Users;
 use crate::keyspace::{KeyspaceReplica, StateMachine};
@@ -78,6 +79,7 @@ async fn keep_alive(
     group: &KeyspaceReplica,
     caller: &StreamCredentials,
     id: LeaseId,
+    is_forced: bool,
 ) -> Result<pb::LeaseKeepAliveResponse, ApiError> {
     let users = group.users();
     if !matches!(users, Users::None) {
@@ -90,6 +92,7 @@ async fn keep_alive(
     // As in etcd, the response header has the revision from before the renewal.
     let header = Some(group.answering().header(group.revision()));
     let ttl = group.renew(id).await?.unwrap_or(0);
+    group.check_not_moved(is_forced)?;
     Ok(pb::LeaseKeepAliveResponse { header, id, ttl })
 }
 
@@ -131,6 +134,7 @@ impl pb::lease_server::Lease for Service {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let credentials = StreamCredentials::of(&request);
+        let is_forced = is_forced(&request);
         let (caller, requests) = self.admit_stream(request)?;
         let (renewals, stream) = mpsc::channel(MAX_RENEWALS);
         let group = Arc::clone(caller.as_node());
@@ -148,7 +152,7 @@ impl pb::lease_server::Lease for Service {
                 // Several leases are renewed at once. Their answers are sent in the order of the requests.
                 let renewal = tokio::spawn(async move {
                     let request = request.map_err(in_etcds_words)?;
-                    keep_alive(&group, &credentials, request.id).await.map_err(Status::from)
+                    keep_alive(&group, &credentials, request.id, is_forced).await.map_err(Status::from)
                 });
                 if renewals.send(renewal).await.is_err() || is_last {
                     return;
@@ -165,16 +169,21 @@ impl pb::lease_server::Lease for Service {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let is_forced = is_forced(&request);
         let (caller, pb::LeaseTimeToLiveRequest { id, keys }) = self.admit(request)?;
-        Ok(Response::new(caller.time_to_live(id, keys).await?))
+        let answer = caller.time_to_live(id, keys).await?;
+        caller.as_node().check_not_moved(is_forced)?;
+        Ok(Response::new(answer))
     }
 
     async fn lease_leases(
         &self,
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        let is_forced = is_forced(&request);
         let (caller, _) = self.admit(request)?;
         caller.confirm_read().await?;
+        caller.as_node().check_not_moved(is_forced)?;
         let state = caller.state();
         // Listing leases needs read permission for all their keys: otherwise the caller could
         // tell which keys exist.

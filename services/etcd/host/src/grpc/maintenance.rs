@@ -14,8 +14,10 @@ use tonic::{Request, Response, Status, async_trait};
 use super::admission::{Caller, Service};
 use super::backup::recheck;
 use super::consistency::Consistency;
+use super::guards::is_forced;
 use super::snapshot::{self, SnapshotStream};
 use crate::keyspace::capacity::shown_bytes;
+use crate::keyspace::moved;
 
 /// How often to check whether the leadership has moved.
 const MOVE_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
@@ -24,6 +26,10 @@ const MAY_BE_OLD: &str = "this member cannot confirm that it has all acknowledge
     save --consistency any` saves what it has";
 const MAY_BE_WITHDRAWN: &str = "quorate: this member is cut off, and cannot confirm the caller's rights: add \
     --admin-token-file with the admin token of a member that has a replica, and ask that member";
+const HAS_MOVED: &str = "quorate: the clients have moved to another cluster; `quorate alarm disarm --reopen` \
+    opens this one again, without what they have written since";
+const MAY_DIFFER: &str = "quorate: the alarm CORRUPT stays, because a replica differs from the majority or cannot \
+    be compared: start or replace it. With `quorate alarm disarm --force` it serves what it has";
 
 impl Caller<'_> {
     fn status(&self) -> pb::StatusResponse {
@@ -114,6 +120,17 @@ impl Caller<'_> {
         Ok(maintenance.alarms.keys().filter(is_asked).map(Into::into).collect())
     }
 
+    /// Fails if the keyspace would serve wrong data without the alarm. `etcdctl alarm disarm` clears all.
+    async fn check_disarm(&mut self, alarm: Alarm) -> Result<(), Status> {
+        self.confirm_read().await?;
+        if alarm == moved::ALARM {
+            return Err(Status::failed_precondition(HAS_MOVED));
+        }
+        let can_clear = self.as_node().can_clear_corrupt(alarm.member).await;
+        self.renew_deadline();
+        can_clear.then_some(()).ok_or_else(|| Status::failed_precondition(MAY_DIFFER))
+    }
+
     /// Raises or clears an alarm. Returns the alarm, or an empty list when asked to clear an inactive alarm.
     async fn change_alarm(&self, alarm: Alarm, raise: bool) -> Result<Vec<pb::AlarmMember>, ApiError> {
         if raise && alarm.kind == AlarmKind::Corrupt {
@@ -151,7 +168,8 @@ impl pb::maintenance_server::Maintenance for Service {
     type SnapshotStream = SnapshotStream;
 
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
-        let (caller, request) = self.admit(request)?;
+        let is_forced = is_forced(&request);
+        let (mut caller, request) = self.admit(request)?;
         use pb::alarm_request::AlarmAction;
         let action = AlarmAction::try_from(request.action);
         let action = action.map_err(|_| Status::invalid_argument("etcdserver: unknown alarm action"))?;
@@ -162,6 +180,9 @@ impl pb::maintenance_server::Maintenance for Service {
             (_, None) => Vec::new(),
             (action, Some(kind)) => {
                 let alarm = Alarm { kind, member: request.member_id };
+                if action == AlarmAction::Deactivate && kind == AlarmKind::Corrupt && !is_forced {
+                    caller.check_disarm(alarm).await?;
+                }
                 caller.change_alarm(alarm, action == AlarmAction::Activate).await?
             }
         };

@@ -205,6 +205,7 @@ impl Caller<'_> {
     pub async fn find(&self, range: Range) -> Result<(i64, Option<mvccpb::KeyValue>), ApiError> {
         validate_range(&range)?;
         self.confirm_read().await?;
+        self.as_node().check_not_moved(false)?;
         let read = Read::Range(range);
         let wait = LockWait::default();
         match read.answer_unlocked(self.principal()?, self.as_node(), wait, self.deadline()).await? {
@@ -236,6 +237,7 @@ impl Caller<'_> {
             Ok(()) => tokio::select! {
                 result = self.wait_until_first(waiters, place.create_revision) => result,
                 error = rights.withdrawn(group) => Err(error),
+                error = group.moved() => Err(error),
             },
             refused => refused,
         };

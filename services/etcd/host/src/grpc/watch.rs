@@ -24,6 +24,7 @@ use tonic::{Request, Status, Streaming};
 
 use super::admission::Service;
 use super::credentials::StreamCredentials;
+use super::guards::is_forced;
 use super::pacing::paced;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::inputs::WatchInput;
@@ -121,7 +122,9 @@ pub fn dispatch(service: Arc<Service>, call: Call) -> ResponseFuture {
 async fn watch(service: Arc<Service>, request: Request<Streaming<pb::WatchRequest>>) -> Result<Body, Status> {
     let credentials = StreamCredentials::of(&request);
     let memory = request.extensions().get::<CallMemory>().cloned();
+    let is_forced = is_forced(&request);
     let (caller, mut requests) = service.admit_stream(request)?;
+    caller.as_node().check_not_moved(is_forced)?;
     let first_request = timeout(FIRST_REQUEST_TIMEOUT, requests.next()).await.ok().flatten();
     let creates_watcher = matches!(&first_request, Some(Ok(request)) if is_create(request));
     let requests = tokio_stream::iter(first_request).chain(requests);
@@ -132,8 +135,8 @@ async fn watch(service: Arc<Service>, request: Request<Streaming<pb::WatchReques
     let memory = memory.unwrap_or_else(|| CallMemory::alone(&group.memory));
     group.watches.send(WatchInput::Owner(stream.id, memory.client));
     let rights = Arc::new(StreamRights::new(credentials.token()));
-    let client =
-        Client { credentials, requires_leader: caller.requires_leader(), rights: Arc::clone(&rights) };
+    let requires_leader = caller.requires_leader();
+    let client = Client { credentials, requires_leader, is_forced, rights: Arc::clone(&rights) };
     tokio::spawn(serve_requests(group, client, stream.id, requests, stream.messages.clone(), ender));
     let mut responses =
         Responses { first: None, tail: None, heads: BytesMut::new(), stream, rights, end, ended: false };
@@ -154,6 +157,7 @@ struct Client {
     credentials: StreamCredentials,
     /// True if the client wants the stream to end when there is no leader.
     requires_leader: bool,
+    is_forced: bool,
     rights: Arc<StreamRights>,
 }
 
@@ -198,6 +202,10 @@ async fn serve_requests(
                 }
                 if client.rights.check(&group).is_err() {
                     let _ = ender.send(ApiError::RightsChanged.status());
+                    return;
+                }
+                if let Err(error) = group.check_not_moved(client.is_forced) {
+                    let _ = ender.send(error.status());
                     return;
                 }
                 postponed = postponed.and_then(|request| take(&group, &client, stream, request));

@@ -71,6 +71,18 @@ impl KeyspaceReplica {
         Ok(())
     }
 
+    /// Returns true if no replica that may differ would serve without the alarm `CORRUPT` for `member`.
+    pub async fn can_clear_corrupt(&self, member: u64) -> bool {
+        let alarms = self.maintenance().alarms;
+        let is_named = |member| alarms.contains_key(&Alarm { kind: AlarmKind::Corrupt, member });
+        let mut freed = self.replica.view.replicas();
+        freed.retain(|node| if member == 0 { !is_named(node.0) } else { node.0 == member });
+        let is_confirmed = |census: &Census| freed.iter().all(|node| census.majority().contains(&node.0));
+        !is_named(member)
+            || freed.is_empty()
+            || self.replica.take_census(is_confirmed).await.is_some_and(|census| is_confirmed(&census))
+    }
+
     async fn check_replicas(self: &Arc<Self>) {
         let Some(census) = self.replica.take_census(|_| false).await else { return };
         for member in census.suspects() {

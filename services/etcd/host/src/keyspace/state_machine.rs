@@ -78,12 +78,14 @@ impl KindHost for KeyspaceReplica {
             self.shared.changes_of_rights.announce();
         }
         self.capacity.stage(state);
+        self.follow_move(state.meta());
         corruption::follow_alarm(&self.replica, state.meta());
         self.revision.store(state.revision(), Ordering::SeqCst);
     }
 
     fn on_installed(&self, state: &StateMachine) {
         self.capacity.update(state);
+        self.follow_move(state.meta());
         corruption::follow_alarm(&self.replica, state.meta());
         self.authenticator.replace(state.auth());
         // The entries that the snapshot has replaced may have ended tokens.

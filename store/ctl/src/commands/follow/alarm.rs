@@ -1,9 +1,9 @@
 //! Closes a cluster to writes, and opens it again.
 //!
 //! The alarm `CORRUPT` does that, in etcd and in Quorate alike. Puts, deletions, transactions, compactions
-//! and changes of leases are refused, and expired leases are not revoked. Everything can still be read. (The
-//! alarm `NOSPACE` would not do, because it lets deletions through.) This command raises the alarm with the
-//! id of a member that does not exist, and recognises its own alarm by that id.
+//! and changes of leases are refused, and expired leases are not revoked. (The alarm `NOSPACE` would not do,
+//! because it lets deletions through.) This command raises the alarm with the id of a member that does not
+//! exist. By that id it recognises its own alarm, and so does Quorate, which then refuses reads, too.
 
 use quorate_api::MOVED;
 use quorate_api::proto::etcdserverpb as pb;

@@ -32,9 +32,51 @@ pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
     }
 }
 
+/// Who may use a cluster or keyspace.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Open,
+    OwnUsers,
+    ClusterUsers,
+    Application,
+}
+
+async fn access(client: &Client) -> Result<Access, ClientError> {
+    Ok(match client.read(&pb::AuthStatusRequest {}).await {
+        Ok(status) if status.application => Access::Application,
+        Ok(status) if status.cluster_users => Access::ClusterUsers,
+        Ok(status) if status.enabled => Access::OwnUsers,
+        // etcd 3.4 does not tell. A snapshot brings its users along.
+        Err(error) if !error.is_unimplemented() => return Err(error),
+        _ => Access::Open,
+    })
+}
+
+/// Checks that the target protects the data as the source does, and fills it if it is empty.
+pub(super) async fn prepare(source: &Client, target: &Client, may_open: bool) -> Result<(), ClientError> {
+    let needs_snapshot = revision(target).await? <= EMPTY && revision(source).await? > EMPTY;
+    let lack = match (access(source).await?, access(target).await?) {
+        (Access::Open, _) | (_, Access::Application) => None,
+        // A snapshot replaces the target's own users with the source's.
+        (Access::OwnUsers, _) if needs_snapshot => None,
+        (_, Access::OwnUsers) if !needs_snapshot => None,
+        (Access::Application, _) => Some("belongs to an application, and the target does not"),
+        (_, Access::ClusterUsers) => None,
+        (Access::OwnUsers, _) => Some("has authentication on, and the target has not"),
+        (Access::ClusterUsers, _) => Some("is a closed keyspace, and the target is not"),
+    };
+    if let Some(lack) = lack.filter(|_| !may_open) {
+        return Err(ClientError::Input(format!(
+            "the source {lack}, so more clients could read the copy: name a target that does not allow that, or \
+             add --accept-open-target; nothing was copied"
+        )));
+    }
+    if needs_snapshot { load(source, target).await } else { Ok(()) }
+}
+
 /// Streams a snapshot of the source into the target, which must be a Quorate keyspace that has never been
 /// written.
-pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientError> {
+async fn load(source: &Client, target: &Client) -> Result<(), ClientError> {
     say("the target is empty: loading a snapshot of the source");
     let connection = source.connect().await?;
     let refused = |status| connection.refused(&status);

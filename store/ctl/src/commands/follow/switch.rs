@@ -24,8 +24,10 @@ pub(super) async fn roll_back(following: &Following) -> String {
 
 async fn reopen_source(following: &Following) -> String {
     let stage = following.moving.get();
-    let remedy =
-        format!("`quorate alarm disarm --endpoints {}` opens it", arguments(&following.source, "--keyspace"));
+    let remedy = format!(
+        "`quorate alarm disarm --reopen --endpoints {}` opens it",
+        arguments(&following.source, "--keyspace")
+    );
     if following.was_source_closed {
         return format!("the source stays closed, as an earlier move has left it: {remedy}");
     }
@@ -122,7 +124,7 @@ fn report_move(source: &Client, target: &Client, last: i64) {
     say(&format!("moved at revision {last}: everything is at {to}, and {from} refuses writes"));
     eprintln!(
         "  To go back with all that is written from now on: restart the members of {}, and then\n    quorate follow --from {} \
-         --to {} --switch\n  To go back without it: quorate alarm disarm --endpoints {from}",
+         --to {} --switch\n  To go back without it: quorate alarm disarm --reopen --endpoints {from}",
         endpoints(source),
         arguments(target, "--from-keyspace"),
         arguments(source, "--to-keyspace"),

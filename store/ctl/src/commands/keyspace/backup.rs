@@ -55,6 +55,10 @@ impl Kind for KeyspaceBackup {
         name == DEFAULT_KEYSPACE
     }
 
+    fn is_protected(&self, settings: pb::SavedSettings) -> bool {
+        settings.authentication && settings.closed_keyspaces
+    }
+
     fn save(&self, run: &Run<'_>, group: Group<'_>, file: &Location) -> Result<Option<pb::BackupEntry>> {
         run.session.retry(|connection| save(run, &connection.to_keyspace(group.name)?, file)).map(Some)
     }

@@ -81,6 +81,7 @@ fn the_leader_raises_an_alarm_for_a_member_that_differs() {
         std::thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(alarms(&nodes[0]), [Alarm { kind: AlarmKind::Corrupt, member: nodes[DAMAGED].id() }]);
+    assert!(!nodes[0].node.runtime.block_on(nodes[0].first().can_clear_corrupt(nodes[DAMAGED].id())));
     nodes.into_iter().for_each(Node::shutdown);
 }
 
