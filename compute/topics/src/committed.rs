@@ -16,7 +16,7 @@ pub struct Committed {
 
 impl Committed {
     /// Takes the batches of a fetch for the offsets `wanted`. `aborted` has the first offset and the producer
-    /// of each aborted transaction among them.
+    /// of each transaction among them that is left out.
     pub(crate) fn new(data: Bytes, mut aborted: Vec<(i64, i64)>, wanted: Range<i64>) -> Self {
         aborted.sort_unstable();
         let mut aborted = aborted.into_iter().peekable();
@@ -28,7 +28,8 @@ impl Committed {
             while let Some((_, producer)) = aborted.next_if(|(first, _)| *first < header.end_offset()) {
                 aborting.insert(producer);
             }
-            let is_aborted = header.is_transactional() && aborting.contains(&header.producer);
+            let is_aborted =
+                (header.is_transactional() || header.is_tagged()) && aborting.contains(&header.producer);
             if header.is_control() {
                 aborting.remove(&header.producer);
             } else if !is_aborted && header.records > 0 && header.base_offset < wanted.end {
@@ -113,6 +114,16 @@ mod tests {
         let committed = Committed::new(log("aAab-aABaA").into(), vec![(3, 1)], 0..16);
         assert_eq!(offsets(&committed).unwrap(), [0, 1, 5, 6, 7, 8, 13, 14]);
         assert_eq!(committed.offsets, 0..16);
+    }
+
+    #[test]
+    fn a_transaction_with_keys_is_left_out_by_its_tag() {
+        let tagged = |(base_offset, tag)| {
+            let batch = build(&[Record::default()], Some((tag, -1, -1)));
+            assemble(&Header { base_offset, ..Header::parse(&batch).unwrap() }, &batch[HEADER_BYTES..])
+        };
+        let data = [(0, -2), (1, -3), (2, -1), (3, -4)].map(tagged).concat();
+        assert_eq!(offsets(&Committed::new(data.into(), vec![(1, -3)], 0..4)).unwrap(), [0, 2, 3]);
     }
 
     #[test]

@@ -1,7 +1,13 @@
 //! Fixes the records that a query reads of its topics, so that no transaction is split.
 //! [`transactions`](crate::transactions) explains the rounds.
+//!
+//! Quorate's transactions with keys have no markers. Their batches share a [tag](Header::is_tagged), and a
+//! request for the last stable offsets waits for those that some partition may have shown. One such wait
+//! precedes round 1, so the rounds complete each transaction that round 0 has begun. Another one precedes an
+//! extra round, which finds the tags of the transactions that the last round has split. Those are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,7 +16,7 @@ use quorate_kafka::records;
 use quorate_streams::batch::{self, Header};
 
 use crate::topic::{Cut, Part, Topic};
-use crate::transactions::{Batch, Transactions};
+use crate::transactions::{Batch, Place, Transactions};
 
 /// How long a query waits for a producer to be settled.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,6 +53,8 @@ struct Search {
     /// The offsets of each cut end where the last round does.
     topics: Vec<(Name, Topic<'static>, Cut)>,
     transactions: Transactions,
+    /// The place, the tag and the offsets of each tagged batch after round 0.
+    tagged: Vec<(Place, i64, Range<i64>)>,
 }
 
 fn about((name, _): &Name) -> impl Fn(String) -> String {
@@ -67,12 +75,11 @@ impl Search {
             let cut = topic.offsets().map_err(about(&name))?.into_iter().map(part).collect();
             topics.push((name, topic, cut));
         }
-        Ok(Search { topics, transactions: Transactions::default() })
+        Ok(Search { topics, transactions: Transactions::default(), tagged: vec![] })
     }
 
     fn finish(mut self) -> Result<Vec<(Name, Cut)>, String> {
-        let first = self.round(false)?;
-        self.add(&[first])?;
+        self.add_decided()?;
         let begun = Instant::now();
         while let Some(producer) = self.transactions.unsettled() {
             if begun.elapsed() > TIMEOUT {
@@ -88,7 +95,9 @@ impl Search {
                 std::thread::sleep(PAUSE);
             }
         }
-        for ((topic, index), producer, offsets) in self.transactions.into_hidden() {
+        let mut hidden = take(&mut self.transactions).into_hidden();
+        hidden.extend(self.split_batches()?);
+        for ((topic, index), producer, offsets) in hidden {
             self.topics[topic].2.entry(index).and_modify(|part| part.hidden.push((producer, offsets)));
         }
         let checked = |(name, mut topic, cut): (Name, Topic<'_>, Cut)| {
@@ -98,6 +107,28 @@ impl Search {
             Ok((name, cut))
         };
         self.topics.into_iter().map(checked).collect()
+    }
+
+    /// Adds a round that completes the transactions with keys of all earlier rounds.
+    fn add_decided(&mut self) -> Result<(), String> {
+        for (name, topic, _) in &mut self.topics {
+            topic.await_decisions().map_err(about(name))?;
+        }
+        let round = self.round(false)?;
+        self.add(&[round])
+    }
+
+    /// Returns the tagged batches whose transactions continue beyond the cuts.
+    fn split_batches(&mut self) -> Result<Vec<(Place, i64, Range<i64>)>, String> {
+        let mut batches = take(&mut self.tagged);
+        if !batches.is_empty() {
+            let cuts = Vec::from_iter(self.topics.iter().map(|(.., cut)| cut.clone()));
+            self.add_decided()?;
+            self.topics.iter_mut().zip(cuts).for_each(|((.., cut), earlier)| *cut = earlier);
+            let late = BTreeSet::from_iter(self.tagged.iter().map(|(_, tag, _)| *tag));
+            batches.retain(|(_, tag, _)| late.contains(tag));
+        }
+        Ok(batches)
     }
 
     fn round(&mut self, asks_coordinators: bool) -> Result<Round, String> {
@@ -118,6 +149,9 @@ impl Search {
                     let data = topic.batches(index, offsets.end, FETCH_BYTES).map_err(about(name))?;
                     for (header, batch) in batch::split(data) {
                         let Header { base_offset, producer, .. } = header;
+                        if header.is_tagged() && (offsets.end..end).contains(&base_offset) {
+                            self.tagged.push(((at, index), producer, base_offset..header.end_offset()));
+                        }
                         if header.is_transactional()
                             && base_offset >= offsets.end
                             && let Some(round) = ends.clone().position(|end| base_offset < end)

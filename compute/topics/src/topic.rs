@@ -102,6 +102,11 @@ impl<'a> Topic<'a> {
         })
     }
 
+    /// Waits for the transactions with keys that are prepared for the topic's partitions.
+    pub(crate) fn await_decisions(&mut self) -> Result<(), String> {
+        self.retry(async |leaders| leaders.bounds(LATEST, READ_COMMITTED).await.map(drop))
+    }
+
     /// Returns the high watermarks of topics that share a runtime. All their brokers are asked at once.
     pub(crate) fn ends(topics: Vec<&mut Self>) -> Vec<Result<BTreeMap<i32, i64>, String>> {
         let Some(first) = topics.first() else { return vec![] };

@@ -56,8 +56,11 @@ class Store:
             self.members[host] = subprocess.Popen([QUORATE, verb, *flags], stdout=log, stderr=log, env=ENVIRONMENT)
         self.stack.callback(end, self.members[host])
 
+    def command(self, *words):
+        return ["sh", "-ec", '. "$0"; exec "$@"', f"{self.folder}/{self.hosts[0]}/admin.env", QUORATE, *words]
+
     def operate(self, *words):
-        command = ["sh", "-ec", '. "$0"; exec "$@"', f"{self.folder}/{self.hosts[0]}/admin.env", QUORATE, *words]
+        command = self.command(*words)
         return until(lambda: [run(command)], " ".join(words), SECONDS, 1, retried=(Failure,))[0]
 
     def application(self, name):

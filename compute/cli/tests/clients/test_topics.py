@@ -158,6 +158,28 @@ class Topics(Case):
         self.assertEqual([(it["total"], it["records"] % 6) for it in answers], [(0, 2)] * 10, done.stderr)
         self.assertGreater(answers[-1]["records"], 2)
 
+    def test_no_query_sees_half_a_transaction_with_keys(self):
+        self.fill(['{"n":0}'], partitions=12)
+        writes = (f"""write '{{"n":{(-1) ** at}}}' --partition {at}\n""" for at in range(12))
+        script = f"\n@topic/shop.{self.name}\n{''.join(writes)}"
+        ended = threading.Event()
+
+        def transfer(_):
+            while not ended.is_set():
+                subprocess.run(store().command("txn"), input=script, text=True, capture_output=True, check=True)
+
+        query = "SELECT sum(n) AS total, count(*) AS records FROM t;\n"
+        with ThreadPoolExecutor() as pool:
+            transfers = pool.map(transfer, range(4))
+            try:
+                done = self.compute("sql", "--format=json", self.table, text=query * 20)
+            finally:
+                ended.set()
+            list(transfers)
+        answers = [json.loads(line) for line in done.stdout.splitlines()]
+        self.assertEqual([(it["total"], it["records"] % 12) for it in answers], [(0, 1)] * 20, done.stderr)
+        self.assertGreater(answers[-1]["records"], 1)
+
     def test_conditions_limit_what_is_read(self):
         # The last record of each partition has an early time.
         self.fill([
