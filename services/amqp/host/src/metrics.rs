@@ -46,6 +46,7 @@ pub fn families(cluster: &Cluster, led: &[Arc<VirtualHostReplica>]) -> Vec<Famil
             "Messages that became dead letters",
             VirtualHost::dead_lettered,
         ),
+        waiting_dead_letters(led),
         by_host("quorate_amqp_messages", "Messages in a virtual host", |it| it.messages),
         by_host("quorate_amqp_message_bytes", "Bytes of messages, which count against the quota", |it| {
             it.bytes
@@ -84,6 +85,19 @@ fn by_reason(
         samples.extend(DropReason::ALL.map(|reason| (labels(reason), number(count(&state, reason)))));
     }
     Family { name, help, kind: Counter, samples }
+}
+
+fn waiting_dead_letters(led: &[Arc<VirtualHostReplica>]) -> Family {
+    let sample = |host: &Arc<VirtualHostReplica>| {
+        let count = host.read()?.waiting_dead_letters();
+        Some((vec![("vhost", host.name.clone())], number(count)))
+    };
+    Family {
+        name: "quorate_amqp_waiting_dead_letters",
+        help: "Dead letters that no queue has taken yet",
+        kind: Gauge,
+        samples: led.iter().filter_map(sample).collect(),
+    }
 }
 
 fn longest_queues(host: &VirtualHostReplica) -> impl Iterator<Item = QueueSummary> {

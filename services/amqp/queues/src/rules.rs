@@ -96,8 +96,17 @@ pub struct DeadLetterRoute {
     pub exchange: ShortString,
     /// Replaces the message's own routing keys.
     pub routing_key: Option<ShortString>,
-    /// A dead letter that no queue takes is kept and tried again.
-    pub is_at_least_once: bool,
+    pub strategy: Strategy,
+}
+
+/// Whether a dead letter that no queue takes is kept and tried again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strategy {
+    AtMostOnce,
+    AtLeastOnce,
+    /// The default from level 8 on. It is `AtLeastOnce`, but an exchange can filter letters out by its
+    /// bindings, and a full queue can pass them on with `reject-publish-dlx`.
+    UnlessFiltered,
 }
 
 pub struct ConsumerRules {
@@ -110,7 +119,8 @@ layout!(struct QueueRules {
     consumer_timeout_ms; flags has_single_active_consumer, is_quorum
 });
 layout!(enum Overflow "virtual host: overflow" { 0 => DropHead, 1 => RejectPublish, 2 => RejectPublishDlx });
-layout!(struct DeadLetterRoute { exchange, routing_key, is_at_least_once });
+layout!(struct DeadLetterRoute { exchange, routing_key, strategy });
+layout!(enum Strategy "virtual host: strategy" { 0 => AtMostOnce, 1 => AtLeastOnce, 2 => UnlessFiltered });
 
 /// A value, or the end of the error text that refuses it.
 type Parsed<T> = Result<T, String>;
@@ -210,14 +220,13 @@ impl DeadLetterRoute {
                 && (is_own("x-dead-letter-exchange") || !is_own("x-dead-letter-routing-key"));
             has_exchange.then_some(key).ok_or_else(|| "routing_key_but_no_dlx_defined".into())
         })?;
-        let strategies = [("at-most-once", false), ("at-least-once", true)];
+        let strategies = [("at-most-once", Strategy::AtMostOnce), ("at-least-once", Strategy::AtLeastOnce)];
         let strategy =
             arguments.get("x-dead-letter-strategy", |it| choice(it, &strategies, "invalid_dlx_strategy"))?;
-        Ok(exchange.map(|exchange| DeadLetterRoute {
-            exchange,
-            routing_key,
-            is_at_least_once: strategy == Some(true),
-        }))
+        let default =
+            if arguments.level < QUEUE_SAFEGUARDS { Strategy::AtMostOnce } else { Strategy::UnlessFiltered };
+        let strategy = strategy.unwrap_or(default);
+        Ok(exchange.map(|exchange| DeadLetterRoute { exchange, routing_key, strategy }))
     }
 }
 

@@ -223,7 +223,7 @@ impl Plan {
         if let Some(exchange) = exchange.as_str().filter(|name| left_out.has_exchange(name)) {
             let name = item.text("name")?;
             self.unsupported
-                .push(format!("dead letters of {kind} '{name}': without '{exchange}' they are dropped"));
+                .push(format!("dead letters of {kind} '{name}': without '{exchange}' they reach no queue"));
         }
         Ok(())
     }

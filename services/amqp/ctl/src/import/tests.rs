@@ -66,7 +66,7 @@ fn what_is_not_supported_is_named_and_takes_its_bindings_with_it() {
         "binding from 'hash' to 'hash': it needs 'hash'",
         "binding from 'amq.topic' to 'log': it needs 'log'",
         "binding from 'amq.rabbitmq.trace' to 'hash': it needs 'amq.rabbitmq.trace'",
-        "dead letters of queue 'hash': without 'hash' they are dropped",
+        "dead letters of queue 'hash': without 'hash' they reach no queue",
         "parameter 'away': 'shovel' is not supported",
     ];
     assert_eq!(unsupported, expected);

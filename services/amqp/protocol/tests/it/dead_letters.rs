@@ -1,16 +1,21 @@
 //! What dead letters promise beyond RabbitMQ's answers, and the counters of dropped messages.
 
-use quorate_amqp_wire::Method;
 use quorate_amqp_wire::Value::{self, I32};
 use quorate_amqp_wire::method::*;
+use quorate_amqp_wire::{Method, Properties};
 use quorate_queues::limits::{COPY_WORK_BYTES, ENTRY_WORK, MAX_DEATHS};
 use quorate_queues::{DropReason, Usage};
 
-use crate::client::{declare, declare_with, declare_with_dead_letters, error, get, method, reject, short};
+use crate::client::{
+    bind, declare, declare_delaying, declare_with, declare_with_dead_letters, error, get, message, method,
+    reject, short, table, to,
+};
 use crate::cluster::{Cluster, START_MS};
 
 const NO_ROOM: (&str, Value) = ("x-max-length", I32(0));
 const AT_LEAST_ONCE: (&str, Value) = ("x-dead-letter-strategy", Value::String(b"at-least-once"));
+const AT_MOST_ONCE: (&str, Value) = ("x-dead-letter-strategy", Value::String(b"at-most-once"));
+const REFUSING: (&str, Value) = ("x-overflow", Value::String(b"reject-publish"));
 
 fn dropped(cluster: &Cluster) -> Vec<(&'static str, u64)> {
     cluster.check_replicas();
@@ -25,7 +30,7 @@ fn every_drop_is_counted_by_its_reason() {
         declare_with("full", [NO_ROOM]),
         declare_with("refusing", [NO_ROOM, ("x-overflow", "reject-publish".into())]),
         declare_with_dead_letters("circle", "circle", &[NO_ROOM]),
-        declare_with_dead_letters("astray", "absent", &[NO_ROOM]),
+        declare_with_dead_letters("astray", "absent", &[NO_ROOM, AT_MOST_ONCE]),
         declare_with("q", [("x-delivery-limit", I32(0))]),
     ]);
     for queue in ["expiring", "full", "refusing", "circle", "astray", "absent"] {
@@ -163,4 +168,110 @@ fn dead_letters_that_wait_count_for_their_queue_and_then_for_its_remnant() {
         assert_eq!(dropped(&cluster), [("maxlen", 2), (reason, 3)]);
         assert_eq!(cluster.members[0].state.usage(), Usage::default());
     }
+}
+
+/// Rejects this many messages of `q`, on a channel that has had no deliveries.
+fn reject_all(cluster: &mut Cluster, client: usize, count: u64) {
+    for tag in 1..=count {
+        cluster.call(client, get("q"));
+        cluster.call(client, reject(tag, false));
+    }
+}
+
+/// Empties a queue again and again, while the messages that wait for it are retried.
+fn collect(cluster: &mut Cluster, client: usize, queue: &str) -> Vec<String> {
+    let mut bodies = Vec::new();
+    for _ in 0..4 {
+        bodies.extend(cluster.take_bodies(client, queue));
+        cluster.run_for(40);
+    }
+    cluster.check_replicas();
+    bodies.sort();
+    bodies
+}
+
+#[test]
+fn from_level_8_on_dead_letters_wait_for_a_full_queue_by_default() {
+    let all = ["1", "2", "3", "4", "5"];
+    for (is_upgraded, strategy, kept) in [(true, &[][..], 5), (true, &[AT_MOST_ONCE], 2), (false, &[], 2)] {
+        let (mut cluster, client) = Cluster::at_level_7(2).and_queues([
+            declare_with_dead_letters("q", "dead", strategy),
+            declare_with("dead", [("x-max-length", I32(2)), REFUSING]),
+        ]);
+        if is_upgraded {
+            cluster.raise_level();
+        }
+        cluster.publish(client, "q", all);
+        reject_all(&mut cluster, client, 5);
+        cluster.members[0].checkpoint();
+        assert_eq!(collect(&mut cluster, client, "dead"), all[..kept]);
+    }
+}
+
+#[test]
+fn dead_letters_wait_for_their_exchange_and_its_binding_but_it_can_filter_later_ones() {
+    let (mut cluster, client) =
+        Cluster::with_queues([declare_with("q", [("x-dead-letter-exchange", "x".into()), NO_ROOM])]);
+    cluster.publish(client, "q", ["1", "2"]);
+    cluster
+        .call(client, ExchangeDeclare { exchange: short("x"), kind: short("fanout"), ..Default::default() });
+    cluster.publish(client, "q", ["filtered"]);
+    cluster.run_for(10);
+    cluster.call(client, declare("dead"));
+    cluster.call(client, bind("dead", "x", ""));
+    assert_eq!(collect(&mut cluster, client, "dead"), ["1", "2"]);
+    assert_eq!(dropped(&cluster), [("unroutable", 1)]);
+}
+
+#[test]
+fn a_queue_that_drops_its_head_shows_the_letters_for_an_undeclared_queue_and_refuses_nothing() {
+    let (mut cluster, client) =
+        Cluster::with_queues([declare_with_dead_letters("q", "dead", &[("x-max-length", I32(1))])]);
+    cluster.publish(client, "q", ["1", "2", "3"]);
+    cluster.publish(client, "q", ["4"]);
+    let state = &cluster.members[0].state;
+    let summary = state.queues("q", 0).next().unwrap();
+    assert_eq!((summary.ready, summary.unacknowledged, state.waiting_dead_letters()), (1, 3, 3));
+    cluster.call(client, declare("dead"));
+    assert_eq!(collect(&mut cluster, client, "dead"), ["1", "2", "3"]);
+    assert_eq!(cluster.members[0].state.waiting_dead_letters(), 0);
+}
+
+#[test]
+fn letters_that_wait_do_not_keep_each_other_out_of_a_retry_loop() {
+    let (mut cluster, client) =
+        Cluster::with_queues([declare_with_dead_letters("q", "q", &[("x-max-length", I32(1)), REFUSING])]);
+    for body in ["1", "2", "3"] {
+        cluster.publish(client, "q", [body]);
+        cluster.call(client, get("q"));
+    }
+    (1..=3).for_each(|tag| _ = cluster.call(client, reject(tag, false)));
+    assert_eq!(collect(&mut cluster, client, "q"), ["1", "2", "3"]);
+}
+
+#[test]
+fn a_full_queue_passes_dead_letters_on_if_it_asks_for_that_and_has_a_route() {
+    let passing = [NO_ROOM, ("x-overflow", "reject-publish-dlx".into())];
+    for (full, passed, waiting) in
+        [(declare_with_dead_letters("full", "dead", &passing), 1, 0), (declare_with("full", passing), 0, 1)]
+    {
+        let (mut cluster, client) =
+            Cluster::with_queues([declare_with_dead_letters("q", "full", &[NO_ROOM]), full, declare("dead")]);
+        cluster.publish(client, "q", ["m"]);
+        assert_eq!(cluster.depth(client, "dead"), passed);
+        assert_eq!(cluster.members[0].state.waiting_dead_letters(), waiting);
+    }
+}
+
+#[test]
+fn a_delayed_dead_letter_waits_for_a_full_queue() {
+    let (mut cluster, client) = Cluster::with_queues([
+        declare_with("q", [("x-dead-letter-exchange", "x".into()), NO_ROOM]),
+        declare_with("dead", [("x-max-length", I32(1)), REFUSING]),
+    ]);
+    cluster.call(client, declare_delaying("x", "fanout"));
+    cluster.call(client, bind("dead", "x", ""));
+    let delayed = Properties::default().with_headers(&table([("x-delay", I32(500))]));
+    cluster.exchange(client, &message(1, to("", "q"), &delayed, b"m").repeat(2));
+    assert_eq!(collect(&mut cluster, client, "dead"), ["m", "m"]);
 }

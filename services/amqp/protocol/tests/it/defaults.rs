@@ -17,7 +17,7 @@ fn change(
     cluster.operate(Action::SetDefaults { channel: 1, change })
 }
 
-fn set(cluster: &mut Cluster, prefix: &str, arguments: &[(&str, Value)]) -> Result<(), String> {
+pub fn set(cluster: &mut Cluster, prefix: &str, arguments: &[(&str, Value)]) -> Result<(), String> {
     change(cluster, prefix, Some(arguments), false)
 }
 

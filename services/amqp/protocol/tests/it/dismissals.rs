@@ -6,7 +6,7 @@ use quorate_amqp_wire::method::*;
 use quorate_queues::limits::AUTO_DELETE_GRACE_MS;
 
 use crate::client::{
-    consume, declare, declare_with, declare_with_dead_letters, deliveries, error, get, names, reject,
+    bind, consume, declare, declare_with, declare_with_dead_letters, deliveries, error, get, names, reject,
 };
 use crate::cluster::{Cluster, START_MS};
 
@@ -81,7 +81,9 @@ fn a_pause_is_no_disuse() {
 #[test]
 fn a_letter_of_the_implied_delivery_limit_waits_for_a_queue() {
     for (arguments, expected) in [(&[QUORUM][..], 1), (&[QUORUM, ("x-delivery-limit", I32(20))], 0)] {
-        let (mut cluster, client) = Cluster::with_queues([declare_with_dead_letters("q", "dead", arguments)]);
+        let arguments = arguments.iter().copied().chain([("x-dead-letter-exchange", "amq.fanout".into())]);
+        let request = QueueDeclare { arguments: arguments.collect(), ..declare("q") };
+        let (mut cluster, client) = Cluster::with_queues([request]);
         cluster.publish(client, "q", ["m"]);
         for tag in 1..=21 {
             cluster.call(client, get("q"));
@@ -89,6 +91,7 @@ fn a_letter_of_the_implied_delivery_limit_waits_for_a_queue() {
         }
         cluster.run_for(2);
         cluster.call(client, declare("dead"));
+        cluster.call(client, bind("dead", "amq.fanout", ""));
         cluster.run_for(20);
         assert_eq!(["q", "dead"].map(|it| cluster.depth(client, it)), [0, expected]);
         cluster.check_replicas();

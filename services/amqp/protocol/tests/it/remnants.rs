@@ -73,7 +73,8 @@ fn a_letter_at_least_once_waits_in_a_remnant_that_takes_no_messages() {
 #[test]
 fn the_rest_of_a_mass_expiry_is_dead_lettered_when_its_queue_ends() {
     let count = 2 * ENTRY_WORK + 100;
-    let request = QueueDeclare { exclusive: true, ..declare_with_dead_letters("q", "absent", &[]) };
+    let rules = [("x-dead-letter-strategy", "at-most-once".into())];
+    let request = QueueDeclare { exclusive: true, ..declare_with_dead_letters("q", "absent", &rules) };
     let (mut cluster, client) = Cluster::with_queues([request]);
     cluster.publish(client, "q", ["head"]);
     cluster.exchange(client, &message(1, to("", "q"), &properties(None, Some("500")), b"").repeat(count));

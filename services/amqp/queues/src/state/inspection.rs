@@ -59,6 +59,11 @@ impl<S: Storage> VirtualHost<S> {
         }
     }
 
+    /// Returns the number of dead letters that wait for another attempt or for room.
+    pub fn waiting_dead_letters(&self) -> u64 {
+        self.content.letters.postponed_total()
+    }
+
     /// Returns the queues from this name on, in order, without those of direct replies.
     pub fn queues(&self, from: &str, now_ms: u64) -> impl Iterator<Item = QueueSummary> {
         let is_visible = |id: &QueueId| !self.content.topology.queues[*id].name.starts_with(REPLY_TO);

@@ -60,6 +60,10 @@ impl Letters {
         self.postponed.count(list) as u64
     }
 
+    pub fn postponed_total(&self) -> u64 {
+        self.postponed_body_bytes.keys().map(|list| self.postponed_count(*list)).sum()
+    }
+
     pub fn postponed_body_bytes(&self, list: ListId) -> u64 {
         self.postponed_body_bytes.get(&list).copied().unwrap_or(0)
     }

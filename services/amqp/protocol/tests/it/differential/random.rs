@@ -53,6 +53,9 @@ impl Channel {
 
 pub fn script(seed: u64) -> Script {
     let mut script = Script::new();
+    // These scripts send dead letters to queues that are full or absent, where RabbitMQ's default drops them.
+    crate::defaults::set(&mut script.cluster, "", &[("x-dead-letter-strategy", "at-most-once".into())])
+        .unwrap();
     let probe = script.cluster.connect(0);
     let mut random = Random::new(seed);
     let usual = random.next_u64();

@@ -11,16 +11,20 @@ use crate::deaths::{Death, Trail};
 use crate::drops::DropReason;
 use crate::limits::{CLEANUP_STEP, COPY_WORK_BYTES};
 use crate::matching::Steps;
-use crate::rules::{Overflow, QueueRules};
+use crate::rules::{Overflow, QueueRules, Strategy};
 use crate::state::letters::Letter;
 use crate::state::records::{LetterId, ListId, QueueId};
 use crate::state::timers::{Deadline, Purpose};
 use crate::state::topology::Queue;
 use crate::stored::Stored;
 
-/// The pause between the attempts of the strategy `at-least-once` doubles within these bounds.
 const FIRST_RETRY_MS: u64 = 1_000;
 const LAST_RETRY_MS: u64 = 180_000;
+
+/// Returns the pause before the next attempt to place a message. It doubles within bounds.
+pub(super) fn next_attempt(waited: Deadline) -> Deadline {
+    Deadline::After(waited.duration().saturating_mul(2).clamp(FIRST_RETRY_MS, LAST_RETRY_MS))
+}
 
 impl Execution<'_> {
     /// `waited` is the deadline that has ended. It has no duration before the first attempt.
@@ -40,7 +44,7 @@ impl Execution<'_> {
             return self.drop_with_queue(&letter);
         }
         let can_postpone = has_place || self.content.has_safeguards();
-        let may_wait = letter.route.is_at_least_once && can_postpone;
+        let may_wait = letter.route.strategy != Strategy::AtMostOnce && can_postpone;
         let message = letter.message;
         match self.route_letter(&letter, may_wait) {
             Ok(routed) => {
@@ -50,20 +54,32 @@ impl Execution<'_> {
                     waited.is_stalled(),
                     self.quota_bytes,
                 ) {
-                    None => _ = self.enqueue(routed),
+                    None => self.enqueue_forwarded(routed),
                     Some(lacks) if can_postpone => {
                         return self.postpone(letter, Deadline::Stalled { lacks, message });
                     }
                     Some(_) => return self.drop_with_queue(&letter),
                 }
             }
-            Err(reason) if may_wait && reason != DropReason::Cycle => {
-                let pause_ms = waited.duration().saturating_mul(2).clamp(FIRST_RETRY_MS, LAST_RETRY_MS);
-                return self.postpone(letter, Deadline::After(pause_ms));
+            Err(reason) if may_wait && !self.is_final(&letter, reason) => {
+                return self.postpone(letter, next_attempt(waited));
             }
             Err(reason) => self.content.counters.count_dropped(reason, 1),
         }
         self.content.messages.release(message);
+    }
+
+    /// Returns true if a letter that may wait ends nevertheless.
+    ///
+    /// The default exchange does not filter: its key names a queue, which may be declared later. A letter
+    /// that has waited is kept, too, since its attempt may fall between a declaration and a binding.
+    fn is_final(&self, letter: &Letter, reason: DropReason) -> bool {
+        let exchange = &letter.route.exchange;
+        let can_be_filtered = letter.route.strategy == Strategy::UnlessFiltered
+            && !letter.is_postponed
+            && !exchange.is_empty()
+            && self.content.topology.exchange_named(exchange).is_some();
+        reason == DropReason::Cycle || reason == DropReason::Unroutable && can_be_filtered
     }
 
     /// Takes care of the postponed letters of a list that a purge or a deletion of its queue has ended.
@@ -138,9 +154,12 @@ impl Execution<'_> {
         if reached.count() == 0 {
             return Err(DropReason::Cycle);
         }
-        if may_wait
-            && reached.queues.iter().any(|queue| self.refuses(*queue, 1, stored.message.body.len() as u64))
-        {
+        let body_bytes = stored.message.body.len() as u64;
+        let is_full = |queue: &QueueId| match letter.route.strategy {
+            Strategy::UnlessFiltered => self.would_drop_forwarded(*queue, body_bytes),
+            _ => self.refuses_forwarded(*queue, body_bytes),
+        };
+        if may_wait && reached.queues.iter().any(is_full) {
             return Err(DropReason::MaxLength);
         }
         Ok(Routed { stored, ttl_ms: None, reached })

@@ -1,8 +1,12 @@
 //! Routes delayed messages. The bindings at the end of the delay count, and a message's TTL begins then.
+//!
+//! Such a message has been confirmed, so nobody could be told of a refusal. From level 8 on, it therefore
+//! waits like a dead letter while one of its queues is full.
 
 use quorate_amqp_wire::Exception;
 
 use super::Execution;
+use super::dead_letters::next_attempt;
 use super::publishing::Routed;
 use crate::drops::DropReason;
 use crate::limits::{CLEANUP_STEP, COPY_WORK_BYTES};
@@ -13,8 +17,12 @@ use crate::state::timers::{Deadline, Purpose};
 use crate::{delay, rules};
 
 impl Execution<'_> {
-    pub(super) fn end_delay(&mut self, exchange: ExchangeId, message: MessageId, was_stalled: bool) {
+    pub(super) fn end_delay(&mut self, exchange: ExchangeId, message: MessageId, waited: Deadline) {
+        let was_stalled = waited.is_stalled();
         match self.route_delayed(exchange, message) {
+            Ok(routed) if self.must_wait_for_queue(&routed) => {
+                return self.set_timer(Purpose::Delay(exchange, message), next_attempt(waited));
+            }
             Ok(routed) => {
                 if let Some(lacks) =
                     self.content.shortage(message, routed.reached.count(), was_stalled, self.quota_bytes)
@@ -22,11 +30,17 @@ impl Execution<'_> {
                     return self
                         .set_timer(Purpose::Delay(exchange, message), Deadline::Stalled { lacks, message });
                 }
-                self.enqueue(routed);
+                self.enqueue_forwarded(routed);
             }
             Err(reason) => self.content.counters.count_dropped(reason, 1),
         }
         self.content.messages.release(message);
+    }
+
+    fn must_wait_for_queue(&self, routed: &Routed) -> bool {
+        let body_bytes = routed.stored.message.body.len() as u64;
+        self.content.has_safeguards()
+            && routed.reached.queues.iter().any(|queue| self.would_drop_forwarded(*queue, body_bytes))
     }
 
     /// Returns true if a message reaches no queue: neither at once, nor after its delay if the bindings stay

@@ -8,7 +8,7 @@ use super::Execution;
 use crate::drops::DropReason;
 use crate::limits::ENTRY_WORK;
 use crate::output::MessageId;
-use crate::rules::Overflow;
+use crate::rules::{Overflow, Strategy};
 use crate::state::letters::Letter;
 use crate::state::lists::Reference;
 use crate::state::records::{LetterId, QueueId};
@@ -142,10 +142,11 @@ impl Execution<'_> {
             return content.counters.count_dropped(reason, 1);
         };
         // A limit that nobody has asked for must not cost the message.
-        if reason == DropReason::DeliveryLimit && content.has_safeguards() {
+        if reason == DropReason::DeliveryLimit && route.strategy == Strategy::UnlessFiltered {
             let defaults = content.topology.defaults_for(&record.name);
-            let is_given = |name| record.arguments.get(name).or(defaults.get(name)).is_some();
-            route.is_at_least_once |= !is_given("x-delivery-limit") && !is_given("x-dead-letter-strategy");
+            if record.arguments.get("x-delivery-limit").or(defaults.get("x-delivery-limit")).is_none() {
+                route.strategy = Strategy::AtLeastOnce;
+            }
         }
         let queue_name = record.name.clone();
         let letter = Letter {

@@ -118,6 +118,22 @@ impl Execution<'_> {
             )
     }
 
+    /// Returns true if a queue refuses a dead letter or a delayed message.
+    ///
+    /// From level 8 on, its postponed letters take no room from these. Otherwise the queues of a retry loop
+    /// could be empty, and still refuse each other's letters for ever.
+    pub(super) fn refuses_forwarded(&self, id: QueueId, body_bytes: u64) -> bool {
+        self.refuses(id, 1, body_bytes)
+            && (!self.content.has_safeguards() || self.would_overflow(id, 1, body_bytes))
+    }
+
+    /// Returns true if a queue would refuse a dead letter or a delayed message, and make no letter of it.
+    pub(super) fn would_drop_forwarded(&self, id: QueueId, body_bytes: u64) -> bool {
+        let rules = &self.content.topology.queues[id].rules;
+        self.refuses_forwarded(id, body_bytes)
+            && !(rules.overflow == Overflow::RejectPublishDlx && rules.dead_letters.is_some())
+    }
+
     /// Returns false if a queue has refused the message. A delayed message that is returned is also kept, as
     /// by RabbitMQ, since a queue may be bound during its delay.
     pub(super) fn enqueue_or_return(
@@ -163,7 +179,16 @@ impl Execution<'_> {
     }
 
     /// Returns false if a queue has refused the message.
-    pub(super) fn enqueue(&mut self, Routed { stored, ttl_ms, reached }: Routed) -> bool {
+    pub(super) fn enqueue(&mut self, routed: Routed) -> bool {
+        self.enqueue_unless(routed, |this, queue, body_bytes| this.refuses(queue, 1, body_bytes))
+    }
+
+    pub(super) fn enqueue_forwarded(&mut self, routed: Routed) {
+        self.enqueue_unless(routed, Self::refuses_forwarded);
+    }
+
+    fn enqueue_unless(&mut self, routed: Routed, refuses: fn(&Self, QueueId, u64) -> bool) -> bool {
+        let Routed { stored, ttl_ms, reached } = routed;
         self.work += reached.count();
         let message = MessageId(self.content.counters.next_id());
         let priority = stored.message.properties.priority().unwrap_or(0);
@@ -175,7 +200,7 @@ impl Execution<'_> {
         }
         let mut is_taken = true;
         for queue in reached.queues {
-            let is_refused = |this: &Self| this.refuses(queue, 1, body_bytes.into());
+            let is_refused = |this: &Self| refuses(this, queue, body_bytes.into());
             self.avert_loss(queue, message, is_refused);
             if is_refused(self) {
                 is_taken = false;

@@ -11,7 +11,7 @@ use super::{Execution, without_line_breaks};
 use crate::arguments::{check_equal, precondition_failed};
 use crate::drops::DropReason;
 use crate::limits;
-use crate::rules::{self, QueueRules};
+use crate::rules::{self, QueueRules, Strategy};
 use crate::state::records::{ChannelId, ListId, QueueId};
 use crate::state::timers::Purpose;
 use crate::state::topology::Queue;
@@ -60,7 +60,8 @@ impl Execution<'_> {
     fn keeps_dead_letters(&self, id: QueueId) -> bool {
         let queue = &self.content.topology.queues[id];
         let letters = &self.content.letters;
-        let is_at_least_once = queue.rules.dead_letters.as_ref().is_some_and(|route| route.is_at_least_once);
+        let is_at_least_once =
+            queue.rules.dead_letters.as_ref().is_some_and(|it| it.strategy == Strategy::AtLeastOnce);
         letters.postponed_count(queue.ready) + self.content.letters_in_remnant(id) != 0
             || is_at_least_once && letters.turns.has(id)
     }
