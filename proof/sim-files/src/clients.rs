@@ -395,11 +395,14 @@ impl Request {
         let mut list = List { prefix: prefix.clone(), delimiter, limit, ..List::default() };
         let mut entries = Vec::new();
         loop {
-            let page = bucket.objects(list.clone()).await?;
-            if list.revision != 0 && page.revision != list.revision {
-                self.sim.with(|world| self.check_compacted(world, list.revision));
-                return Ok(());
-            }
+            let page = match bucket.objects(list.clone()).await {
+                Ok(page) if list.revision == 0 || page.revision == list.revision => page,
+                Ok(_) | Err(Error::ListingExpired) => {
+                    self.sim.with(|world| self.check_compacted(world, list.revision));
+                    return Ok(());
+                }
+                Err(error) => return Err(error),
+            };
             let (known, objects) = (entries.len(), page.entries.into_iter());
             entries.extend(objects.map(|(key, summary)| (key, Some(version_of(&summary.etag)))));
             entries.extend(page.folders.into_iter().map(|folder| (folder, None)));

@@ -42,7 +42,7 @@ pub fn version_of(etag: &str) -> u64 {
 
 fn request_of(command: &Command) -> Option<u64> {
     match command {
-        Command::Change(operations) => match operations.last()? {
+        Command::Change(operations) => match operations.iter().rfind(|it| **it != Operation::MarkCompound)? {
             Operation::Check { key, .. } => key.parse().ok(),
             _ => None,
         },

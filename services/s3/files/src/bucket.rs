@@ -17,6 +17,7 @@ mod import;
 mod keys;
 mod listing;
 mod locks;
+mod moments;
 mod multipart;
 mod nulls;
 mod read;
@@ -40,6 +41,7 @@ pub(crate) use change::decode;
 pub(crate) use documents::LOCK;
 pub use documents::QUOTA;
 pub use export::HOLD_EPOCHS;
+pub use moments::LISTING_EXPIRY;
 pub use read::{prefetch, query};
 
 /// The number of sweeps for which history is kept. During that time, a listing can fetch further pages at the

@@ -125,6 +125,9 @@ pub enum Operation {
         delete: Delete,
         clearance: Clearance,
     },
+    /// As the last operation, records that the command changes several keys, for the sake of slow listings.
+    /// It has no result then. [`Bucket::execute`](crate::Bucket::execute) appends it from level 8 on.
+    MarkCompound,
 }
 
 impl Operation {
@@ -438,6 +441,7 @@ layout!(enum Operation "operation: unknown kind" {
     11 => SetRetention { key, version, retention, clearance },
     12 => SetLegalHold { key, version, is_on },
     13 => DeleteRetained { delete, clearance },
+    14 => MarkCompound,
 });
 layout!(struct Token { id, request });
 layout!(struct Completion { key, upload, parts, etag, checksum, condition });

@@ -67,6 +67,8 @@ pub enum Error {
     IndexFull,
     /// See [`quorate_volumes::Error::IndexDamaged`].
     IndexDamaged,
+    /// The revision of a listing's earlier pages has been compacted. Members send this from level 8 on.
+    ListingExpired,
 }
 
 impl fmt::Display for Error {
@@ -102,6 +104,7 @@ impl fmt::Display for Error {
                 "the bucket is being restored: let `quorate restore` finish, repeat it, or delete the bucket"
             }
             Error::HoldExpired => "the revision that was being saved is no longer kept: repeat the backup",
+            Error::ListingExpired => "the bucket no longer has the moment that the listing shows: list it again",
             Error::Locked => "the version is protected by object lock",
             Error::NoLock => "object lock is not enabled for the bucket",
             Error::LockNeedsVersioning => "a bucket with object lock must have versioning enabled",
@@ -188,6 +191,7 @@ impl From<Error> for quorate_volumes::Error {
             | Error::InvalidKey
             | Error::Restoring
             | Error::HoldExpired
+            | Error::ListingExpired
             | Error::Locked
             | Error::NoLock
             | Error::LockNeedsVersioning
@@ -235,4 +239,5 @@ layout!(enum Error "error: unknown kind" {
     44 => TokenReused,
     45 => ReservedName,
     46 => IndexFull,
+    47 => ListingExpired,
 });

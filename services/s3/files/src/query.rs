@@ -27,8 +27,8 @@ pub struct List {
     /// The maximum number of entries and folders together, capped at [`MAX_PAGE`](crate::MAX_PAGE).
     pub limit: u32,
     /// The revision to read at; 0 for the current one. Later pages pass the revision of the first page, so
-    /// that all pages show one moment. If the revision has been compacted, the current one is used: S3's
-    /// clients cannot handle a token that expires.
+    /// that all pages show one moment. If the revision has been compacted, the current one is used,
+    /// unless a rename or a transaction has followed it. That gives [`crate::Error::ListingExpired`].
     pub revision: i64,
 }
 

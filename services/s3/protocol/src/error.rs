@@ -21,7 +21,7 @@ pub fn from_files(error: Error) -> S3Error {
         Error::InvalidPart => Code::InvalidPart,
         Error::PreconditionFailed => Code::PreconditionFailed,
         Error::Overlap | Error::TooLarge => Code::InvalidRequest,
-        Error::InvalidKey => Code::InvalidArgument,
+        Error::InvalidKey | Error::ListingExpired => Code::InvalidArgument,
         Error::Full | Error::IndexFull => {
             return custom("InsufficientStorage", StatusCode::INSUFFICIENT_STORAGE, error.to_string());
         }

@@ -82,18 +82,36 @@ pub fn parse_version(text: Option<&str>) -> S3Result<Option<VersionId>> {
     text.map(parse).transpose()
 }
 
-/// Returns a listing's continuation token. It contains the revision, so that all pages show the same state.
-pub fn token(revision: i64, after: &str) -> String {
-    URL_SAFE_NO_PAD.encode([&revision.to_be_bytes(), after.as_bytes()].concat())
+/// The first byte of a continuation token with a time. Others begin with their revision, and so with 0.
+const TIMED: u8 = 1;
+
+/// What a listing's continuation token holds.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Continuation {
+    /// The Unix time of the first page, in seconds. Members of release 0.5 cannot read it.
+    pub began: Option<i64>,
+    pub revision: i64,
+    pub after: String,
 }
 
-pub fn parse_token(token: &str) -> S3Result<(i64, String)> {
+pub fn token(Continuation { began, revision, after }: &Continuation) -> String {
+    let time = began.map(|began| [&[TIMED][..], &began.to_be_bytes()].concat()).unwrap_or_default();
+    URL_SAFE_NO_PAD.encode([&time[..], &revision.to_be_bytes(), after.as_bytes()].concat())
+}
+
+pub fn parse_token(token: &str) -> S3Result<Continuation> {
     let parse = || {
         let bytes = URL_SAFE_NO_PAD.decode(token).ok()?;
-        let (revision, after) = bytes.split_first_chunk()?;
+        let (began, rest) = match bytes.strip_prefix(&[TIMED]) {
+            Some(rest) => {
+                rest.split_first_chunk().map(|(time, rest)| (Some(i64::from_be_bytes(*time)), rest))?
+            }
+            None => (None, &bytes[..]),
+        };
+        let (revision, after) = rest.split_first_chunk()?;
         let revision =
             Some(i64::from_be_bytes(*revision)).filter(|revision| (0..1 << 48).contains(revision))?;
-        Some((revision, str::from_utf8(after).ok()?.into()))
+        Some(Continuation { began, revision, after: str::from_utf8(after).ok()?.into() })
     };
     parse().ok_or_else(|| {
         invalid_argument("continuation-token", token, "the continuation token is not one that a listing gave")
@@ -247,8 +265,12 @@ pub mod tests {
 
     #[test]
     fn a_token_has_revision_and_key() {
-        assert_eq!(parse_token(&token(77, "a/ü\n")).unwrap(), (77, "a/ü\n".into()));
-        for foreign in ["", "AAAA", "not a token", "some-key-of-a-client", &token(-1, "a")] {
+        let at = |began, revision| Continuation { began, revision, after: "a/ü\n".into() };
+        for began in [None, Some(1_800_000_000)] {
+            assert_eq!(parse_token(&token(&at(began, 77))).unwrap(), at(began, 77));
+        }
+        assert_eq!(token(&at(None, 77)), "AAAAAAAAAE1hL8O8Cg", "the form of release 0.5");
+        for foreign in ["", "AAAA", "not a token", "some-key-of-a-client", "AQAA", &token(&at(None, -1))] {
             assert!(parse_token(foreign).is_err(), "{foreign}");
         }
     }

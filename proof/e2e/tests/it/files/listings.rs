@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_harness::s3::List;
+use quorate_harness::s3::{Failure, List};
 
 use super::store::{BUCKET, Objects, Roaming, SetOnDrop, Store, scaled, small_blobs};
 
@@ -85,4 +85,28 @@ fn a_renamed_folder_is_never_seen_in_part() {
     // The renamed objects must still refer to their blocks, so sweeps must not remove any block.
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
     store.verify(1, BUCKET, &within(0).collect());
+}
+
+#[test]
+fn a_listing_whose_moment_has_been_swept_is_refused() {
+    let store = Store::start("raft");
+    store.fill(BUCKET, &["m/1", "m/2", "z/1"].map(|key| (key.to_string(), 10)).into_iter().collect());
+    let mut roaming = store.roaming(0);
+    for is_rename in [true, false] {
+        let first =
+            roaming.retry(|client| client.list(BUCKET, List { max_keys: Some(1), ..List::default() }));
+        if is_rename {
+            store.cluster.ok(0, &["files", "rename", BUCKET, "z/", "a/"]);
+        } else {
+            roaming.retry(|client| client.delete(BUCKET, "m/2"));
+        }
+        (0..3).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
+        let rest = List { token: first.next.as_deref(), ..List::default() };
+        let refusal = roaming.retry(|client| match client.list(BUCKET, rest) {
+            Ok(page) => panic!("the listing goes on with {:?}", page.objects),
+            Err(Failure::Refused(answer)) if answer.status == 400 => Ok(answer.text()),
+            Err(failure) => Err(failure),
+        });
+        assert!(refusal.contains("list it again"), "{refusal}");
+    }
 }

@@ -19,6 +19,7 @@
 //! | `t`, token | the [receipt](super::receipts) of a change |
 //! | `w`; `w`, slot | the next slot in the ring of receipts; the token in a slot |
 //! | `x`, time, token | the token of a receipt that has left the ring at that time |
+//! | `g` | the revision before the latest [rename or transaction](super::moments) |
 //! | `h`, revision | the epoch in which a backup last renewed its *hold*, which keeps that revision readable |
 //! | `e` | how many holds have expired |
 //! | `f`, `q` | the restore that is in progress, and the one that has finished |
@@ -43,6 +44,7 @@ pub const EXPIRED_HOLDS: &[u8] = b"e";
 pub const RESTORING: &[u8] = b"f";
 pub const RESTORED: &[u8] = b"q";
 pub const BASE_REVISION: &[u8] = b"a";
+pub const BEFORE_COMPOUND: &[u8] = b"g";
 pub const NEXT_SLOT: &[u8] = b"w";
 pub const LATEST: u8 = b'o';
 pub const NONCURRENT: u8 = b'v';

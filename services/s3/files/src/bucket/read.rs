@@ -41,11 +41,15 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
             objects: view.count_present(&[keys::LATEST], &[keys::LATEST + 1]),
         }),
         Query::Object { key, version } => Answer::Object(view.object(key.as_bytes(), *version)?),
-        Query::Objects(list) => Answer::Objects(View::new(state, list.revision).objects(list)?),
-        Query::Versions(list) => Answer::Versions(View::new(state, list.revision).versions(list)?),
-        Query::ListedObjects(list) => Answer::Listed(View::new(state, list.revision).listed_objects(list)?),
-        Query::ListedVersions(list) => Answer::Listed(View::new(state, list.revision).listed_versions(list)?),
-        Query::Uploads(list) => Answer::Uploads(View::new(state, list.revision).uploads(list)?),
+        Query::Objects(list) => Answer::Objects(View::of_listing(state, list.revision)?.objects(list)?),
+        Query::Versions(list) => Answer::Versions(View::of_listing(state, list.revision)?.versions(list)?),
+        Query::ListedObjects(list) => {
+            Answer::Listed(View::of_listing(state, list.revision)?.listed_objects(list)?)
+        }
+        Query::ListedVersions(list) => {
+            Answer::Listed(View::of_listing(state, list.revision)?.listed_versions(list)?)
+        }
+        Query::Uploads(list) => Answer::Uploads(View::of_listing(state, list.revision)?.uploads(list)?),
         Query::Parts { key, upload, after, limit } => view.parts(key.as_bytes(), *upload, *after, *limit)?,
         Query::Lifecycle => Answer::Lifecycle(view.rules()?),
         Query::Document(name) => Answer::Document(view.get(&keys::document(name))?),

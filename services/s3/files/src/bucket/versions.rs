@@ -52,7 +52,10 @@ pub fn check_key(name: &[u8]) -> Result<(), Error> {
 }
 
 impl Change<'_> {
-    pub fn operate(&mut self, operations: Vec<Operation>) -> Result<Vec<Changed>, Error> {
+    pub fn operate(&mut self, mut operations: Vec<Operation>) -> Result<Vec<Changed>, Error> {
+        if operations.pop_if(|last| *last == Operation::MarkCompound).is_some() {
+            self.put(keys::BEFORE_COMPOUND.into(), &self.revision());
+        }
         self.each(operations, |change, operation| match operation {
             Operation::Put { key, object, condition } => {
                 change.write(key.as_bytes(), Some(object), &condition)
@@ -85,6 +88,7 @@ impl Change<'_> {
                     && attributes.system(ACL) == acl.as_deref();
                 is_unchanged.then(Changed::default).ok_or(Error::PreconditionFailed)
             }
+            Operation::MarkCompound => Ok(Changed::default()),
             Operation::CheckVersioning => {
                 let is_enabled = change.settings.versioning == Versioning::Enabled;
                 is_enabled.then(Changed::default).ok_or(Error::PreconditionFailed)

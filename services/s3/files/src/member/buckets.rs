@@ -14,7 +14,7 @@ use quorate_volumes::Hints;
 use quorate_volumes::tasks::within;
 
 use super::store::ObjectStore;
-use crate::bucket::{LOCK, QUOTA, decode};
+use crate::bucket::{LISTING_EXPIRY, LOCK, QUOTA, decode};
 use crate::command::{Changed, Command, Condition, Operation, Outcome};
 use crate::error::Error;
 use crate::lifecycle::Rule;
@@ -330,7 +330,7 @@ impl Bucket {
         }
     }
 
-    pub async fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
+    pub async fn execute(&mut self, mut command: Command) -> Result<Outcome, Error> {
         if (self.level() < levels::BUCKET_COMMANDS && command.needs_level_6())
             || (self.level() < levels::MIXED_UPLOADS && command.needs_level_8())
         {
@@ -341,6 +341,9 @@ impl Bucket {
         }
         if command.is_growth() && self.store.replicas.is_owner_full(&self.name) {
             return Err(Error::QuotaExceeded);
+        }
+        if self.level() >= LISTING_EXPIRY {
+            command.mark_if_compound();
         }
         let response =
             self.request(&|bucket| Request::Execute { bucket, command: command.clone() }, false).await;

@@ -16,6 +16,7 @@ mod locks;
 mod member;
 mod mixed_uploads;
 mod model;
+mod moments;
 mod removal;
 mod rules;
 mod running;

@@ -3,15 +3,20 @@
 //! Only the continuation token of ListObjectsV2 can carry a revision, so only that listing reads all its
 //! pages at the same revision. The other listings continue from a key, and read each page at the current
 //! revision.
+//!
+//! An operator's sweeps can compact that revision at any time. A listing that is younger than
+//! [`ONE_MOMENT_SECONDS`] is then refused. For an older one the bucket decides.
 
 use std::io::Write;
 
-use quorate_files::{Entry, List, Listed, MAX_PAGE, VersionId};
+use quorate_files::bucket::LISTING_EXPIRY;
+use quorate_files::{Entry, Error, List, Listed, MAX_PAGE, VersionId};
 use s3s::dto::{self, ChecksumType, CommonPrefix, ETag, EncodingType};
 use s3s::dto::{ListMultipartUploadsInput, ListMultipartUploadsOutput, ListObjectsInput, ListObjectsOutput};
 use s3s::dto::{ListObjectVersionsOutput, ListObjectsV2Input, ListObjectsV2Output};
 use s3s::xml::{SerResult, Serialize, SerializeContent, Serializer};
 use s3s::{Body, S3Response, S3Result};
+use time::OffsetDateTime;
 
 use super::Call;
 use super::acl::owner;
@@ -24,8 +29,17 @@ use crate::checksum::kind_of;
 use crate::error::{OrS3, invalid_argument};
 use crate::request::Target;
 use crate::text::{
-    NAMESPACE, id_text, parse_id, parse_token, parse_version, percent_encode, timestamp, token, version_text,
+    Continuation, NAMESPACE, id_text, parse_id, parse_token, parse_version, percent_encode, timestamp, token,
+    version_text,
 };
+
+/// For this long, the pages of a listing show one moment or fail. Periodic sweeps keep the history as long.
+const ONE_MOMENT_SECONDS: i64 = 600;
+
+/// Returns true if a listing that began at this Unix time may go on at a later revision.
+fn can_change_moment(began: Option<i64>, now: i64) -> bool {
+    began.is_none_or(|began| now.saturating_sub(began) >= ONE_MOMENT_SECONDS)
+}
 
 /// Returns a listing's page size: `wanted`, capped at `MAX_PAGE`. `name` names the query parameter in errors.
 pub fn page_size(name: &str, wanted: Option<i32>) -> S3Result<u32> {
@@ -168,11 +182,18 @@ impl Call<'_> {
         let encoding = Encoding::new(input.encoding_type.as_ref())?;
         let mut list =
             list(&input.prefix, &input.delimiter, &input.start_after, page_size("max-keys", input.max_keys)?);
+        let now = OffsetDateTime::now_utc().unix_timestamp();
+        let mut began = (bucket.level() >= LISTING_EXPIRY).then_some(now);
         if let Some(token) = input.continuation_token.as_ref().filter(|token| !token.is_empty()) {
-            (list.revision, list.after) = parse_token(token)?;
+            Continuation { began, revision: list.revision, after: list.after } = parse_token(token)?;
         }
         let max_keys = input.max_keys.or(Some(MAX_PAGE.cast_signed()));
+        let revision = list.revision;
         let page = bucket.listed_objects(list).await.or_s3()?;
+        if revision != 0 && page.revision != revision && !can_change_moment(began, now) {
+            return Err(Error::ListingExpired).or_s3();
+        }
+        let next_token = |(after, _)| token(&Continuation { began, revision: page.revision, after });
         Ok(ListObjectsV2Output {
             name: Some(input.bucket),
             prefix: encoding.always(input.prefix),
@@ -182,7 +203,7 @@ impl Call<'_> {
             max_keys,
             key_count: Some((page.entries.len() + page.folders.len()) as i32),
             is_truncated: Some(page.next.is_some()),
-            next_continuation_token: page.next.map(|(after, _)| token(page.revision, &after)),
+            next_continuation_token: page.next.map(next_token),
             contents: encoding.objects(page.entries, input.fetch_owner == Some(true)),
             common_prefixes: encoding.folders(page.folders),
             encoding_type: input.encoding_type,
@@ -284,5 +305,16 @@ impl Call<'_> {
             encoding_type: input.encoding_type,
             ..Default::default()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_may_change_its_moment_only_after_ten_minutes() {
+        let began = [Some(1_005), Some(1_000), Some(401), Some(400), None];
+        assert_eq!(began.map(|began| can_change_moment(began, 1_000)), [false, false, false, true, true]);
     }
 }
