@@ -16,6 +16,7 @@
 //! progress is in the hidden database: a step can be repeated at any leader, and a new attempt ends the old.
 
 mod import;
+pub(super) mod returns;
 
 use alloc::vec::Vec;
 
@@ -23,13 +24,13 @@ use quorate_protocol::codec::Writer;
 use quorate_resp::{Reply, parse_integer};
 use quorate_table::{BatchReader, DATABASES, Edit, Mutation, OWNERSHIP_KEY, SYSTEM, Type, Value};
 
-use crate::args::{database, integer32, is};
+use crate::args::is;
 use crate::command::flags::{ADMIN, MAY_WRITE, NO_SCRIPT, READ, REPEATABLE, WRITE};
 use crate::command::{Args, Command, Keys, container, server};
 use crate::database::{Database, system_hash};
 use crate::engine::{Engine, NOT_SERVED, await_commit};
 use crate::error::{Error, Result, SYNTAX};
-use crate::registry::{help, resolve};
+use crate::registry::help;
 use crate::session::Client;
 use crate::users::DEFAULT_USER;
 
@@ -49,7 +50,7 @@ static SUBCOMMANDS: &[Command] = &[
     server("transfer|close", 5, FLAGS, import::step),
     server("transfer|following", 3, ADMIN | NO_SCRIPT | REPEATABLE, import::following),
     server("transfer|switch", 4, ADMIN | NO_SCRIPT | REPEATABLE, import::switch),
-    Command { keys: Keys::Range(5, 5, 1), ..server("transfer|return", -7, FLAGS, return_elements) },
+    Command { keys: Keys::Range(5, 5, 1), ..server("transfer|return", -7, FLAGS, returns::execute) },
     help("transfer|help"),
 ];
 
@@ -57,10 +58,6 @@ static SUBCOMMANDS: &[Command] = &[
 /// has got. `PIECES` is a list that collects the pieces of a batch until the last one arrives.
 const PROGRESS: &[u8] = b"restore";
 const PIECES: &[u8] = b"restore-pieces";
-
-/// A list in the hidden database, with the ids of the last `MAX_RETURNS` returns, the newest first.
-const RETURNS: &[u8] = b"returns";
-const MAX_RETURNS: usize = 4096;
 
 const ORIGIN: &[u8] = b"origin";
 pub(super) const ATTEMPT: &[u8] = b"attempt";
@@ -118,34 +115,6 @@ fn barrier(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply)
     check_operator(client)?;
     await_commit(&mut engine.db);
     reply.ok();
-    Ok(())
-}
-
-fn return_elements(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
-    check_operator(client)?;
-    let [_, _, id, number, request @ ..] = args else { return Err(SYNTAX) };
-    if !matches!(request[0], b"LPUSH" | b"RPUSH" | b"SADD" | b"ZADD") {
-        return Err(SYNTAX);
-    }
-    let command = resolve(request)?;
-    let done = system_list(&engine.db, RETURNS);
-    let count = done.len();
-    if done.contains(id) {
-        await_commit(&mut engine.db);
-        reply.integer(0);
-        return Ok(());
-    }
-    let selected = core::mem::replace(&mut client.profile.db, database(integer32(number)?)?);
-    let outcome = engine.invoke(client, command, request, reply);
-    client.profile.db = selected;
-    outcome?;
-    let db = &mut engine.db;
-    if count == 0 {
-        db.write_in(SYSTEM, RETURNS, Edit::Create(Type::List));
-    } else if count >= MAX_RETURNS {
-        db.write_in(SYSTEM, RETURNS, Edit::RemoveElements { start: count - 1, count: 1 });
-    }
-    db.write_in(SYSTEM, RETURNS, Edit::InsertElement { index: 0, element: id });
     Ok(())
 }
 

@@ -79,6 +79,23 @@ fn halfway() -> [Driver; 2] {
 }
 
 #[test]
+fn a_return_that_is_repeated_after_a_migration_has_no_effect() {
+    let give_back = |shard: &mut Driver, id: u32, key: &str| {
+        shard.ask(OPERATOR, &format!("TRANSFER RETURN {id} 0 RPUSH {key} job{id}"))
+    };
+    let [mut source, mut target] = halfway();
+    assert_eq!([give_back(&mut source, 1, "{m}l"), give_back(&mut target, 2, "t")], ["1", "1"]);
+    complete(&mut source, &mut target);
+    target.change_leader();
+    for (id, key) in [(3, "{m}l"), (1, "{m}l"), (2, "t")] {
+        give_back(&mut target, id, key);
+    }
+    assert_eq!(target.ask(OPERATOR, "LRANGE {m}l 0 -1"), "['job1' 'job3']");
+    assert_eq!(target.ask(OPERATOR, "LRANGE t 0 -1"), "['job2']");
+    target.assert_replicated();
+}
+
+#[test]
 fn keys_have_the_slots_of_redis_cluster() {
     assert_eq!(
         ["123456789", "foo", "a{foo}{b}", ""].map(|it| key_slot(it.as_bytes())),

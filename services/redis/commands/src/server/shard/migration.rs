@@ -15,6 +15,7 @@ use super::shared::system_string;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::server::transfer::is_restoring;
+use crate::server::transfer::returns::{self, Record};
 use crate::session::Client;
 use crate::shard_steps::{Piece, ShardReply, ShardStatus};
 use crate::sharding::{Migration, Pace, Side};
@@ -159,7 +160,7 @@ impl Engine {
         let debt = table.export_backlog().unwrap_or(0).saturating_sub(pace.allowed_bytes);
         let exported = table.take_exported().ok_or(MALFORMED)?;
         pace.allowed_bytes = (table.export_backlog().unwrap_or(0) + pace.step_bytes).saturating_sub(debt);
-        let piece = Piece {
+        let mut piece = Piece {
             number: *next_piece,
             bytes: exported.bytes.into(),
             cas_counter: Bytes::copy_from_slice(system_string(table, CAS_COUNTER).unwrap_or_default()),
@@ -170,6 +171,7 @@ impl Engine {
         *active_ms = self.db.conditions.monotonic_ms;
         if let Some(Migration { slots, .. }) = self.sharding.migration.take_if(|_| piece.is_last) {
             self.db.table.end_export();
+            piece.bytes = [&piece.bytes[..], &returns::export(&self.db, &slots)[..]].concat().into();
             let served = self.current_ownership()?.served.difference(&slots);
             self.store_ownership(&Ownership { version, served, frozen: slots });
             self.release_clients(client);
@@ -218,7 +220,14 @@ impl Engine {
     /// Writes to the table itself, since no client may notice these keys yet.
     fn apply_batch(&mut self, batch: &[u8], slots: &SlotSet) -> Result {
         let mut reader = BatchReader::new(batch);
+        let mut ids = Vec::new();
         while let Some(mutation) = reader.read().map_err(|_| MALFORMED)? {
+            if let Mutation::Edit { db: SYSTEM, key: returns::KEY, edit: Edit::SetField { field, value } } =
+                mutation
+            {
+                ids.push((field, Record::decode(value).ok_or(MALFORMED)?));
+                continue;
+            }
             let Mutation::Edit { db: 0, key, edit } = mutation else { return Err(MALFORMED) };
             let stays_within = match edit {
                 Edit::Rename { db, key } | Edit::Duplicate { db, key } => db == 0 && slots.has_key(key),
@@ -231,6 +240,9 @@ impl Engine {
                 return Err(MALFORMED);
             }
             self.db.table.write(0, key, edit);
+        }
+        if !ids.is_empty() {
+            returns::import(&mut self.db, slots, &ids);
         }
         Ok(())
     }
