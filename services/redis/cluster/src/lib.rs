@@ -37,6 +37,6 @@ mod router;
 mod rules;
 mod topology;
 
-pub use readers::{MapId, Readers, Reading, Tick};
+pub use readers::{MapId, Readers, Reading};
 pub use router::{Host, Router, Status};
 pub use topology::{Layout, Node, Shard, ShardId, Topology};

@@ -12,9 +12,6 @@
 //! read the current map and no other, either ever or since that connection was told.
 //!
 //! A retry on a new connection is refused again, because it looks like the first request of another process.
-//!
-//! A client gets a map only once the nodes in it have acknowledged the record. A member sends each other one
-//! its whole table and then its records, in order, so one [`Tick`] acknowledges all that came before.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -32,7 +29,7 @@ pub type MapId = u64;
 pub(crate) const PATCHED: MapId = 0;
 
 /// The number of changes that this member's table has had.
-pub type Tick = u64;
+pub(crate) type Tick = u64;
 
 /// What members tell each other about a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +47,6 @@ struct Program {
     read_at: Tick,
     /// When it may last have read another map.
     other_at: Option<Tick>,
-    /// When this member first recorded `map` for a client of its own, if it has heard of no other since.
-    announced_at: Option<Tick>,
 }
 
 impl Program {
@@ -65,13 +60,11 @@ pub struct Readers {
     programs: BTreeMap<u64, Program>,
     by_age: BTreeMap<Tick, u64>,
     now: Tick,
-    /// How much of this table each other member has.
-    acknowledged: BTreeMap<u64, Tick>,
     has_changed: bool,
 }
 
 impl Readers {
-    pub fn now(&self) -> Tick {
+    pub(crate) fn now(&self) -> Tick {
         self.now
     }
 
@@ -81,28 +74,10 @@ impl Readers {
 
     /// Notes that a program has just read a map, or has followed a redirection.
     pub fn record(&mut self, program: u64, map: MapId) {
-        let old = self.get(program);
-        let other_at = old.and_then(|it| if it.map == map { it.other_at } else { Some(it.read_at) });
-        let announced_at = old.filter(|it| it.map == map).and_then(|it| it.announced_at);
-        self.set(program, map, other_at, announced_at);
+        let other_at =
+            self.get(program).and_then(|it| if it.map == map { it.other_at } else { Some(it.read_at) });
+        self.set(program, map, other_at);
         self.evict();
-    }
-
-    /// Like [`record`](Self::record), for a client of this member. Returns the tick that the other members
-    /// must acknowledge, which for a repeated read is that of the first.
-    pub fn announce(&mut self, program: u64, map: MapId) -> Tick {
-        self.record(program, map);
-        self.programs.get_mut(&program).map_or(self.now, |it| *it.announced_at.get_or_insert(self.now))
-    }
-
-    /// Notes that `member` has all that this one has sent up to `tick`.
-    pub fn acknowledge(&mut self, member: u64, tick: Tick) {
-        let known = self.acknowledged.entry(member).or_default();
-        *known = tick.max(*known);
-    }
-
-    pub(crate) fn is_acknowledged(&self, member: u64, tick: Tick) -> bool {
-        self.acknowledged.get(&member).is_some_and(|known| *known >= tick)
     }
 
     /// Takes over what another member knows. If the two differ, one of them has missed a message, and the
@@ -117,7 +92,7 @@ impl Readers {
         let libraries = u64::from(u32::MAX);
         let neighbors = self.programs.range(program & !libraries..=program | libraries);
         for program in Vec::from_iter(neighbors.map(|(program, _)| *program).chain([program])) {
-            self.set(program, current, None, None);
+            self.set(program, current, None);
         }
         self.evict();
     }
@@ -133,7 +108,7 @@ impl Readers {
 
     /// Returns true if the process of a connection has the `current` map, or none.
     pub(crate) fn is_current(&self, program: u64, current: MapId, told_at: Option<Tick>) -> bool {
-        let Some(Program { map, read_at, other_at, .. }) = self.get(program) else { return true };
+        let Some(Program { map, read_at, other_at }) = self.get(program) else { return true };
         map == current
             && other_at.is_none_or(|other_at| told_at.is_some_and(|at| (other_at..read_at).contains(&at)))
     }
@@ -146,12 +121,12 @@ impl Readers {
         let own = self.programs.get(&program).map_or(reading, |it| it.reading());
         let is_mixed = own.is_mixed || own != reading;
         let map = if own.map == reading.map { reading.map } else { PATCHED };
-        self.set(program, map, is_mixed.then_some(self.now + 1), None);
+        self.set(program, map, is_mixed.then_some(self.now + 1));
     }
 
-    fn set(&mut self, program: u64, map: MapId, other_at: Option<Tick>, announced_at: Option<Tick>) {
+    fn set(&mut self, program: u64, map: MapId, other_at: Option<Tick>) {
         self.now += 1;
-        let new = Program { map, read_at: self.now, other_at, announced_at };
+        let new = Program { map, read_at: self.now, other_at };
         let old = self.programs.insert(program, new);
         if let Some(old) = old {
             self.by_age.remove(&old.read_at);

@@ -26,6 +26,7 @@ use crate::output::Output;
 use crate::readers::{MapId, Readers, Tick};
 use crate::round::{Finish, Round, Shape};
 use crate::topology::{ShardId, Topology};
+use maps::MapEvent;
 
 /// Reading, planning and calling each pause while this much waits for the next stage.
 const PAUSE_BYTES: usize = 1 << 20;
@@ -58,10 +59,9 @@ pub trait Host {
     /// Calls `visit` with the maps that programs have read at any member, if the host keeps them.
     fn visit_readers(&mut self, _visit: &mut dyn FnMut(&mut Readers)) {}
 
-    /// Calls [`Readers::announce`] here, and [`Readers::record`] at the other members. Returns the tick that
-    /// these will acknowledge, or `None` if they will not.
-    fn record_map(&mut self, _program: u64, _map: MapId) -> Option<Tick> {
-        None
+    /// Calls [`Readers::record`] at all members.
+    fn record_map(&mut self, program: u64, map: MapId) {
+        self.visit_readers(&mut |readers| readers.record(program, map));
     }
 
     /// Calls [`Readers::forget`] at all members.
@@ -112,13 +112,11 @@ struct Retry {
     since_ms: u64,
     /// The request is a split write, and all its parts have passed their checks.
     is_checked: bool,
-    /// The request reads this map, whose record awaits its acknowledgements.
-    announced: Option<(MapId, Tick)>,
 }
 
 impl Retry {
     fn new(request: Option<Bytes>, at_ms: u64, since_ms: u64) -> Retry {
-        Retry { request, at_ms, since_ms, is_checked: false, announced: None }
+        Retry { request, at_ms, since_ms, is_checked: false }
     }
 }
 
@@ -156,8 +154,7 @@ pub struct Router {
     scanned: Option<(ShardId, u64)>,
     /// When the client was last [told](Readers) the map, or to read it.
     told_at: Option<Tick>,
-    /// This poll has redirected a request.
-    has_redirected: bool,
+    map_event: Option<MapEvent>,
     pops: Pops,
     muting: Muting,
     retry: Option<Retry>,
@@ -206,7 +203,7 @@ impl Router {
             caching: None,
             scanned: None,
             told_at: None,
-            has_redirected: false,
+            map_event: None,
             pops: Pops::default(),
             muting: Muting::default(),
             retry: None,
@@ -347,7 +344,7 @@ impl Router {
             host.share();
         }
         self.plan(host);
-        self.report_redirection(host);
+        self.report_map(host);
         self.is_closing |= self.has_input_ended && (self.round.can_block || self.is_idle());
         let mut is_busy = false;
         let mut until_ms = self.retry.as_ref().map(|it| it.at_ms).filter(|at_ms| *at_ms > now_ms);

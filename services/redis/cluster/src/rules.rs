@@ -49,8 +49,6 @@ pub enum Rule {
     ShardSubscription(Option<u16>),
     Watch(u16),
     Quit,
-    /// The reply is the map of slots, and may have to wait.
-    Map,
     /// The router has the state that the request is about.
     Local,
 }
@@ -87,10 +85,7 @@ impl Rule {
 }
 
 fn without_keys(name: &str, args: &[&[u8]]) -> Rule {
-    let is_map =
-        |word: &[u8]| ["slots", "shards", "nodes"].iter().any(|it| word.eq_ignore_ascii_case(it.as_bytes()));
     match name {
-        "cluster" if args.len() == 2 && is_map(args[1]) => Rule::Map,
         "multi" | "exec" | "discard" | "unwatch" | "client|reply" | "client|caching" | "cluster"
         | "asking" => Rule::Local,
         "auth" | "hello" | "reset" | "readonly" | "readwrite" | "client|setname" | "client|setinfo"

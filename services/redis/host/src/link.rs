@@ -140,14 +140,13 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future
             Message::Reset { group } => shared.route(group).broadcast(&Mail::Reset { group, member }),
             Message::UnmetSettings { group, text } => *shared.route(group).unmet_settings.lock() = text,
             Message::Stall { group, text } => *shared.route(group).stall.lock() = text,
-            Message::MapsRead { group, maps, is_new, tick } => {
+            Message::MapsRead { group, maps, is_new } => {
                 let route = shared.route(group);
                 let mut readers = route.readers.lock();
                 maps.iter().for_each(|it| match is_new {
                     true => readers.record(it.program, it.map),
                     false => readers.merge(it.program, it.reading()),
                 });
-                link.send(Message::MapsNoted { group, member: shared.cluster.member(), tick });
             }
             Message::MapsForgotten { group, program, current } => {
                 shared.route(group).readers.lock().forget(program, current);
@@ -184,10 +183,6 @@ pub async fn serve(shared: Arc<Shared>, number: u64, tunnel: Tunnel) {
             shared.route(group).set_congested(number, is_congested);
             return Ok(());
         }
-        if let Message::MapsNoted { group, member, tick } = message {
-            shared.route(group).readers.lock().acknowledge(member, tick);
-            return Ok(());
-        }
         let Message::Request { group, client, attachment, request } = message else { return Err(UNEXPECTED) };
         let address = Address { link: number, client, attachment };
         let route = shared.route(group);
@@ -213,12 +208,10 @@ fn register(shared: &Shared, number: u64) -> Arc<Link> {
     let link = links.entry(number).or_default();
     link.send(Message::Health(shared.own_health()));
     for route in shared.all_routes() {
-        let readers = route.readers.lock();
-        let maps = ProgramMaps::of(&readers);
+        let maps = ProgramMaps::of(&route.readers.lock());
         if !maps.is_empty() && shared.can_share_maps() {
-            link.send(Message::MapsRead { group: route.group, maps, is_new: false, tick: readers.now() });
+            link.send(Message::MapsRead { group: route.group, maps, is_new: false });
         }
-        drop(readers);
         if let round @ Some(_) = route.claimed_round(shared.cluster.member()) {
             link.send(Message::Claim { group: route.group, round });
             shared.warnings_of(&route).into_iter().flatten().for_each(|message| link.send(message));

@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_cache::Request;
 use quorate_commands::{Answer, ClientId, LocalCall, Origin};
 use quorate_node::groups::GroupId;
-use quorate_redis_cluster::{Host, MapId, Readers, Reading, Router, Status, Tick};
+use quorate_redis_cluster::{Host, MapId, Readers, Reading, Router, Status};
 
 use crate::buffers::{CHARGE_UNIT_BYTES, Usage};
 use crate::endpoint::Endpoint;
@@ -86,18 +86,12 @@ impl Host for Paths {
         visit(&mut self.first.readers.lock());
     }
 
-    fn record_map(&mut self, program: u64, map: MapId) -> Option<Tick> {
-        if !self.shared.can_share_maps() {
-            return None;
+    fn record_map(&mut self, program: u64, map: MapId) {
+        if self.shared.can_share_maps() {
+            self.first.readers.lock().record(program, map);
+            let maps = vec![ProgramMaps::new(program, Reading { map, is_mixed: false })];
+            self.shared.broadcast(&Message::MapsRead { group: self.first.group, maps, is_new: true });
         }
-        // With both locks, each link carries the records in the order of their ticks.
-        let links = self.shared.links.read();
-        let mut readers = self.first.readers.lock();
-        let awaited = readers.announce(program, map);
-        let maps = vec![ProgramMaps::new(program, Reading { map, is_mixed: false })];
-        let message = Message::MapsRead { group: self.first.group, maps, is_new: true, tick: readers.now() };
-        links.values().for_each(|link| link.send(message.clone()));
-        Some(awaited)
     }
 
     fn forget_maps(&mut self, program: u64, current: MapId) {

@@ -10,10 +10,7 @@ use super::{setup, start};
 
 /// Returns the members that are masters in the map of member `at`.
 fn masters(cluster: &Cluster, at: usize, library: &str) -> BTreeSet<usize> {
-    read_masters(cluster, &mut connect(cluster, at, library))
-}
-
-fn read_masters(cluster: &Cluster, redis: &mut Redis) -> BTreeSet<usize> {
+    let mut redis = connect(cluster, at, library);
     redis.send("CLUSTER SLOTS").expect("sent");
     let Ok(Frame::Array(ranges)) = redis.receive_frame() else { panic!("no map") };
     let member = |range: &Frame| {
@@ -35,21 +32,6 @@ fn connect(cluster: &Cluster, at: usize, library: &str) -> Redis {
 fn count(masters: &mut [Redis]) -> Result<usize, String> {
     let replies = masters.iter_mut().map(|redis| redis.call("DBSIZE"));
     replies.map(|reply| reply.parse::<usize>().map_err(|_| reply)).sum()
-}
-
-#[test]
-fn a_new_program_gets_no_map_with_a_master_that_hangs() {
-    let cluster = start(setup(3).at_highest_level(), "--shards 3");
-    // A member can still answer just after the signal, so one attempt may prove nothing.
-    let is_left_out = |attempt| {
-        wait_until!(masters(&cluster, 0, "other").len() == 3, TIMEOUT, "a member leads no shard");
-        let mut redis = connect(&cluster, 0, &format!("new{attempt}"));
-        cluster.hang(2, true);
-        let listed = read_masters(&cluster, &mut redis);
-        cluster.hang(2, false);
-        !listed.contains(&2)
-    };
-    assert!((0..5).any(is_left_out));
 }
 
 mod long {

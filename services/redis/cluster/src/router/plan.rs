@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_commands::Command;
 use quorate_resp::split_request;
 
-use super::{Host, MAX_STRANGER_BYTES, PAUSE_BYTES, RESERVED, Router};
+use super::{Host, MAX_STRANGER_BYTES, MapEvent, PAUSE_BYTES, RESERVED, Router};
 use crate::frames::{self, OK, build, error};
 use crate::merge::Merge;
 use crate::round::{Finish, Shape};
@@ -178,7 +178,7 @@ impl Router {
             if let Rule::Watch(_) = rule {
                 self.lose_watch();
             }
-            self.has_redirected = true;
+            self.map_event.get_or_insert(MapEvent::Redirected);
             return self.reply(moved);
         }
         let needs_all_masters = match &rule {
@@ -186,9 +186,7 @@ impl Router {
             // The stamp of a cursor covers the rest of a scan.
             rule => *rule == Rule::Scan && args[1] == b"0",
         };
-        if needs_all_masters && !self.check_map(host, &request)
-            || rule == Rule::Map && !self.announce_map(host, &request)
-        {
+        if needs_all_masters && !self.check_map(host, &request) {
             return;
         }
         let first = self.topology.layout.first;
@@ -228,7 +226,7 @@ impl Router {
                 self.reply(OK);
                 self.is_closing = true;
             }
-            Rule::Map | Rule::Local => self.answer_locally(host, command.name, args, request),
+            Rule::Local => self.answer_locally(host, command.name, args, request),
         }
     }
 
@@ -255,6 +253,9 @@ impl Router {
                 host.forget_maps(self.identity.program(), self.topology.map);
             }
             "cluster" => {
+                if args.len() == 2 && (is(1, "slots") || is(1, "shards") || is(1, "nodes")) {
+                    self.map_event = Some(MapEvent::Read);
+                }
                 let reply = build(self.identity.is_resp3(), |reply| {
                     self.topology.describe(args[1], &args[2..], self.now_ms, reply);
                 });

@@ -142,47 +142,6 @@ fn a_client_with_an_outdated_map_is_refused_until_it_reads_the_map_again() {
     world.check(1, "DBSIZE", "CLUSTERDOWN");
 }
 
-#[test]
-fn a_map_is_withheld_until_its_nodes_know_who_reads_it() {
-    let mut world = World::new(false);
-    world.silent.insert(3);
-    world.check(1, "ECHO a; CLUSTER SLOTS; ECHO b", "a");
-    world.check(2, "CLUSTER SLOTS", "");
-    let now = world.readers.now();
-    // Another process of the program reads another map at another member.
-    world.readers.record(world.readers.all()[0].0, 7);
-    world.readers.acknowledge(3, now);
-    let map = world.ask(2, "");
-    assert!(map.contains("fd00::3"), "{map}");
-    world.check(1, "", &format!("{map}; b"));
-    world.check(1, "CLUSTER SLOTS", "");
-}
-
-#[test]
-fn a_repeated_read_of_a_map_does_not_wait() {
-    let mut world = World::new(false);
-    let map = world.ask(1, "CLUSTER SLOTS");
-    world.silent.insert(3);
-    world.check(2, "CLUSTER SLOTS", &map);
-    world.check(3, "CLIENT SETINFO lib-name other; CLUSTER SLOTS", "OK");
-}
-
-#[test]
-fn the_wait_for_a_silent_node_ends_with_a_map_without_it_or_with_an_error() {
-    let mut world = World::new(false);
-    world.silent.insert(3);
-    world.check(1, "CLUSTER SHARDS", "");
-    world.now_ms += 7_000;
-    world.check(1, "", "CLUSTERDOWN");
-    world.check(1, "CLUSTER NODES", "");
-    world.layout.nodes.pop();
-    world.set_leader(2, Some(1));
-    let map = world.ask(1, "");
-    assert!(map.contains("fd00::2") && !map.contains("fd00::3"), "{map}");
-    world.check(2, "DBSIZE", "CLUSTERDOWN");
-    world.check(1, "DBSIZE", "0");
-}
-
 /// Returns a world in which a process has read a map that lacks a master, and another has read the current
 /// one on connection 1.
 fn with_two_processes() -> World {

@@ -8,9 +8,7 @@ use quorate_cache::Request;
 use quorate_commands::shard_steps::{ShardReply, ShardStep};
 use quorate_commands::{Conditions, Engine, Origin, Reason, Response, ShardRole, new_session};
 use quorate_protocol::Random;
-use quorate_redis_cluster::{
-    Host, Layout, MapId, Node, Readers, Router, Shard, ShardId, Status, Tick, Topology,
-};
+use quorate_redis_cluster::{Host, Layout, Node, Readers, Router, Shard, ShardId, Status, Topology};
 use quorate_resp::{Frame, encode_request};
 use quorate_table::{SlotSet, Table};
 
@@ -32,7 +30,6 @@ struct Network<'a> {
     layout: &'a Layout,
     replicas: &'a mut [Replica],
     readers: &'a mut Readers,
-    silent: &'a BTreeSet<u64>,
 }
 
 impl Host for Network<'_> {
@@ -49,13 +46,6 @@ impl Host for Network<'_> {
     fn visit_readers(&mut self, visit: &mut dyn FnMut(&mut Readers)) {
         visit(self.readers);
     }
-
-    fn record_map(&mut self, program: u64, map: MapId) -> Option<Tick> {
-        let awaited = self.readers.announce(program, map);
-        let now = self.readers.now();
-        (2..=3).filter(|it| !self.silent.contains(it)).for_each(|it| self.readers.acknowledge(it, now));
-        Some(awaited)
-    }
 }
 
 pub struct World {
@@ -64,8 +54,6 @@ pub struct World {
     pub routers: Vec<Router>,
     /// The shards that execute nothing.
     pub stalled: BTreeSet<usize>,
-    /// The members that acknowledge no record of a map.
-    pub silent: BTreeSet<u64>,
     pub closed: BTreeSet<usize>,
     pub random: Random,
     pub now_ms: u64,
@@ -108,7 +96,6 @@ impl World {
             layout,
             routers: (0..CLIENTS as u64).map(router).collect(),
             stalled: BTreeSet::new(),
-            silent: BTreeSet::new(),
             closed: BTreeSet::new(),
             random: Random::new(1),
             now_ms: 0,
@@ -248,7 +235,6 @@ impl World {
                 layout: &self.layout,
                 replicas: &mut self.replicas,
                 readers: &mut self.readers,
-                silent: &self.silent,
             };
             let status = router.poll(&mut network, self.now_ms);
             is_busy |= status == Status::Busy;

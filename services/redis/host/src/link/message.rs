@@ -5,7 +5,7 @@ use quorate_cache::Request;
 use quorate_commands::{ClientId, Response};
 use quorate_node::groups::GroupId;
 use quorate_protocol::layout;
-use quorate_redis_cluster::{MapId, Readers, Reading, Tick};
+use quorate_redis_cluster::{MapId, Readers, Reading};
 
 use crate::health::Health;
 
@@ -109,13 +109,6 @@ pub enum Message {
         group: GroupId,
         maps: Vec<ProgramMaps>,
         is_new: bool,
-        tick: Tick,
-    },
-    /// The sender, `member`, has taken over the `MapsRead` with this tick. It needs level 8.
-    MapsNoted {
-        group: GroupId,
-        member: u64,
-        tick: Tick,
     },
     /// A program has sent `CLUSTER FORGET-MAPS` under this map. It needs level 8.
     MapsForgotten {
@@ -140,9 +133,8 @@ layout!(enum Message "message of a cache's link" {
     11 => Acknowledge { bytes },
     12 => UnmetSettings { group, text },
     70 => Stall { group, text },
-    80 => MapsRead { group, maps, is_new, tick },
+    80 => MapsRead { group, maps, is_new },
     81 => MapsForgotten { group, program, current },
-    82 => MapsNoted { group, member, tick },
 });
 
 impl Message {
@@ -161,7 +153,6 @@ impl Message {
             | Message::Acknowledge { .. }
             | Message::Stall { .. }
             | Message::MapsRead { .. }
-            | Message::MapsNoted { .. }
             | Message::MapsForgotten { .. }
             | Message::UnmetSettings { .. }
             | Message::Health(_) => None,
@@ -230,8 +221,7 @@ mod tests {
         let maps = vec![ProgramMaps::new(2, Reading { map: 3, is_mixed: true })];
         let answer = quorate_commands::Answer { has_expiring_pop: true, ..Default::default() };
         let messages = [
-            Message::MapsRead { group: 1, maps, is_new: true, tick: 4 },
-            Message::MapsNoted { group: 1, member: 2, tick: 3 },
+            Message::MapsRead { group: 1, maps, is_new: true },
             Message::MapsForgotten { group: 1, program: 2, current: 3 },
             Message::Response { group: 1, client: 2, attachment: 3, response: Response::Answer(answer) },
         ];
