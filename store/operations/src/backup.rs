@@ -6,7 +6,7 @@
 
 mod settings;
 
-use quorate_admin::transfer::Answers;
+use quorate_admin::transfer::{Answers, Parts, while_root};
 use quorate_admin::{Caller, Registry, Service, propose, trash};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
@@ -116,6 +116,7 @@ impl pb::backups_server::Backups for Backups {
         request: Request<Streaming<pb::KeyspaceRestoreRequest>>,
     ) -> Result<Response<LoadStream>, Status> {
         let (caller, parts) = self.admit(request).await?;
+        let parts = while_root(&caller, parts)?;
         let (caller, keyspace) = resume(&caller);
         Ok(Response::new(keyspaces::restore(&caller, keyspace, parts).await?))
     }
@@ -152,14 +153,14 @@ impl pb::backups_server::Backups for Backups {
         in_object_store(&caller, |store| buckets::losses(store, request)).await?.map(Response::new)
     }
 
-    type BlobSaveStream = Answers<pb::BlobSaveResponse>;
+    type BlobSaveStream = Parts<pb::BlobSaveResponse>;
 
     async fn blob_save(
         &self,
         request: Request<pb::BlobSaveRequest>,
     ) -> Result<Response<Self::BlobSaveStream>, Status> {
         let (caller, request) = self.admit(request).await?;
-        Ok(Response::new(blobs::save(object_store(&caller)?, request)))
+        Ok(Response::new(while_root(&caller, blobs::save(object_store(&caller)?, request))?))
     }
 
     async fn blobs_missing(
@@ -177,7 +178,7 @@ impl pb::backups_server::Backups for Backups {
         request: Request<Streaming<pb::BlobRestoreRequest>>,
     ) -> Result<Response<Self::BlobRestoreStream>, Status> {
         let (caller, parts) = self.admit(request).await?;
-        Ok(Response::new(blobs::restore(object_store(&caller)?, parts)))
+        Ok(Response::new(blobs::restore(object_store(&caller)?, while_root(&caller, parts)?)))
     }
 
     async fn topics_plan(
@@ -222,6 +223,6 @@ impl pb::backups_server::Backups for Backups {
         request: Request<Streaming<pb::RangeRestoreRequest>>,
     ) -> Result<Response<Self::RangeRestoreStream>, Status> {
         let (caller, parts) = self.admit(request).await?;
-        Ok(Response::new(topics::restore_range(&caller, parts)?))
+        Ok(Response::new(topics::restore_range(&caller, while_root(&caller, parts)?)?))
     }
 }

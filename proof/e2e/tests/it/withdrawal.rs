@@ -153,3 +153,44 @@ fn a_consumer_gets_no_message_after_its_user_is_deleted() {
         assert!(consumer.delivery().is_err());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_and_snapshots_end_with_the_role_root() {
+    let cluster = start(setup(1).with_kafka().with_amqp());
+    for line in ["user add ann:secret", "user grant-role ann root", "vhost create v", "keyspace create empty"]
+    {
+        root(&cluster, line);
+    }
+    let ann = log_in(&cluster.raw(0), "ann").await;
+    // The snapshot must be larger than all buffers on its way.
+    for key in 0..12 {
+        ann.call(raw::put(key.to_string(), vec![7; 1 << 20])).await.expect("a put");
+    }
+    let mut snapshot = ann.receive(&pb::SnapshotRequest {}).await.expect("a stream");
+    snapshot.next().await.expect("a part");
+
+    let ranges = vec![quorate::CopiedRange { size: 4, ..Default::default() }];
+    let copy = quorate::TopicCopyRequest { ranges, ..Default::default() };
+    let mut copy = ann.converse(&copy).await.expect("admitted");
+    let range = quorate::RangeRestoreRequest { size: 4, ..Default::default() };
+    let mut range = ann.converse(&range).await.expect("admitted");
+    let host = quorate::VirtualHostRestoreRequest { name: "v".into(), size: 4, ..Default::default() };
+    let mut host = ann.converse(&host).await.expect("admitted");
+    let keyspace = quorate::KeyspaceRestoreRequest::default();
+    let mut keyspace = ann.with_keyspace("empty").converse(&keyspace).await.expect("admitted");
+
+    root(&cluster, "user revoke-role ann root");
+    // An empty part is valid in each of the uploads.
+    _ = tokio::join!(copy.send(&()), range.send(&()), host.send(&()), keyspace.send(&()));
+    let ends = async {
+        [
+            snapshot.await_end().await,
+            copy.await_end().await,
+            range.await_end().await,
+            host.await_end().await,
+            keyspace.await_end().await,
+        ]
+    };
+    let ends = tokio::time::timeout(TIMEOUT, ends).await.expect("the streams end");
+    assert_eq!(ends.map(|end| end.map_err(|it| it.code())), [Err(tonic::Code::PermissionDenied); 5]);
+}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use quorate_admin::transfer::{Answers, next};
+use quorate_admin::transfer::{Answers, Parts, next};
 use quorate_admin::{Caller, service};
 use quorate_amqp_host::AmqpService;
 use quorate_amqp_host::backup::take_record;
@@ -14,7 +14,7 @@ use quorate_node::Cluster;
 use quorate_queues::{ImportOutcome, ImportStep};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use crate::virtual_hosts::{call, find, unexpected};
 
@@ -36,7 +36,7 @@ pub async fn save(
 
 pub fn restore(
     cluster: &Arc<Cluster>,
-    parts: Streaming<pb::VirtualHostRestoreRequest>,
+    parts: Parts<pb::VirtualHostRestoreRequest>,
 ) -> Answers<pb::VirtualHostRestoreResponse> {
     let (answers, stream) = mpsc::channel(1);
     let cluster = Arc::clone(cluster);
@@ -74,10 +74,7 @@ async fn import(
     }
 }
 
-async fn upload(
-    cluster: &Cluster,
-    mut parts: Streaming<pb::VirtualHostRestoreRequest>,
-) -> Result<(), Status> {
+async fn upload(cluster: &Cluster, mut parts: Parts<pb::VirtualHostRestoreRequest>) -> Result<(), Status> {
     let pb::VirtualHostRestoreRequest { name, origin, size, mut data } = next(&mut parts).await?;
     if origin.len() > MAX_ORIGIN_BYTES {
         return Err(Status::invalid_argument("quorate: the origin is too long"));

@@ -2,7 +2,7 @@
 
 use quorate_admin::Service;
 use quorate_admin::guards::is_forced;
-use quorate_admin::transfer::Answers;
+use quorate_admin::transfer::{Answers, while_root};
 use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::RpcResult;
 use tonic::{Request, Response, Streaming, async_trait};
@@ -61,7 +61,7 @@ impl pb::queues_server::Queues for QueuesAdmin {
         request: Request<Streaming<pb::VirtualHostRestoreRequest>>,
     ) -> RpcResult<Self::VirtualHostRestoreStream> {
         let (caller, parts) = self.0.admit_stream(request)?;
-        Ok(Response::new(backup::restore(caller.cluster(), parts)))
+        Ok(Response::new(backup::restore(caller.cluster(), while_root(&caller, parts)?)))
     }
 
     async fn queue_list(&self, request: Request<pb::QueueListRequest>) -> RpcResult<pb::QueueListResponse> {

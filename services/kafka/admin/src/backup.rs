@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use quorate_admin::Caller;
-use quorate_admin::transfer::{Answers, decode, next};
+use quorate_admin::transfer::{Answers, Parts, decode, next};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_protocol::codec::Writer;
@@ -20,7 +20,7 @@ use quorate_streams::{
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Response, Status, Streaming};
+use tonic::{Response, Status};
 
 use crate::topics::streams;
 
@@ -219,7 +219,7 @@ pub async fn restore(
 
 pub fn restore_range(
     caller: &Caller<'_>,
-    parts: Streaming<pb::RangeRestoreRequest>,
+    parts: Parts<pb::RangeRestoreRequest>,
 ) -> Result<Answers<pb::RangeRestoreResponse>, ApiError> {
     let streams = streams(caller)?;
     let (answers, stream) = mpsc::channel(1);
@@ -230,7 +230,7 @@ pub fn restore_range(
 /// Imports a range of records once all its bytes have arrived.
 async fn upload(
     streams: &Streams,
-    mut parts: Streaming<pb::RangeRestoreRequest>,
+    mut parts: Parts<pb::RangeRestoreRequest>,
 ) -> Result<pb::RangeRestoreResponse, Status> {
     let pb::RangeRestoreRequest { topic, origin, range, size, data } = next(&mut parts).await?;
     if size > MAX_BATCH_BYTES as u64 {

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_admin::guards::is_forced;
-use quorate_admin::transfer::Answers;
+use quorate_admin::transfer::{Answers, while_root};
 use quorate_admin::{Caller, Service};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
@@ -328,6 +328,7 @@ impl pb::streams_server::Streams for StreamsAdmin {
         request: Request<Streaming<pb::TopicCopyRequest>>,
     ) -> Result<Response<Self::TopicCopyStream>, Status> {
         let (caller, parts) = self.0.admit_stream(request)?;
+        let parts = while_root(&caller, parts)?;
         Ok(Response::new(Call::new(caller)?.copy(parts)?))
     }
 

@@ -10,11 +10,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
+use quorate_admin::transfer::Parts;
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_kv::{Load, Loaded, Principal, Record, Revision, State, Storage};
 use quorate_snapshot::{Continuation, SnapshotError};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::admission::{Caller, Service};
 pub use super::load::LoadStream;
@@ -46,13 +47,13 @@ pub fn check_root(caller: &Caller<'_>) -> Result<(), ApiError> {
 pub(super) fn recheck(
     caller: &Caller<'_>,
     group: &Arc<KeyspaceReplica>,
-) -> impl FnOnce() -> Result<(), ApiError> + use<> {
+) -> impl Fn() -> Result<(), ApiError> + use<> {
     let service = Service::new(Arc::clone(caller.as_node()));
     let admission = caller.admission().clone();
     let passes_login = admission.is_cleared || Arc::ptr_eq(caller.as_node(), group);
     let group = Arc::clone(group);
     move || {
-        service.resume(admission).check(Need::Root)?;
+        service.resume(admission.clone()).check(Need::Root)?;
         (passes_login || !group.authenticator.is_enabled()).then_some(()).ok_or(ApiError::NeedsAdminToken)
     }
 }
@@ -78,10 +79,10 @@ pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Resul
 pub async fn restore(
     caller: &Caller<'_>,
     keyspace: &Arc<KeyspaceReplica>,
-    mut parts: Streaming<pb::KeyspaceRestoreRequest>,
+    mut parts: Parts<pb::KeyspaceRestoreRequest>,
 ) -> Result<LoadStream, Status> {
     check_root(caller)?;
-    let first = caller.patiently(parts.message()).await??.unwrap_or_default();
+    let first = caller.patiently(parts.try_next()).await??.unwrap_or_default();
     let bump = i64::try_from(first.bump_revision).ok().filter(|bump| *bump <= MAX_BUMP);
     let bump =
         bump.ok_or_else(|| Status::invalid_argument("quorate: a revision can rise by 2^60 at most"))?;

@@ -36,10 +36,10 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limits the number of snapshots sent at the same time; others wait.
 static SENDING: Semaphore = Semaphore::const_new(4);
 
-/// Sends a snapshot, if `recheck` passes once its content is fixed.
+/// Sends a snapshot, if `recheck` passes once its content is fixed, and before each message.
 pub fn begin(
     group: &Arc<KeyspaceReplica>,
-    recheck: impl FnOnce() -> Result<(), ApiError> + Send + 'static,
+    recheck: impl Fn() -> Result<(), ApiError> + Send + 'static,
 ) -> SnapshotStream {
     let (messages, stream) = mpsc::channel(MAX_UNREAD);
     let group = Arc::clone(group);
@@ -68,7 +68,7 @@ pub fn begin(
 
 fn send(
     group: &Arc<KeyspaceReplica>,
-    recheck: impl FnOnce() -> Result<(), ApiError>,
+    recheck: impl Fn() -> Result<(), ApiError>,
     messages: &Sender<Result<pb::SnapshotResponse, Status>>,
 ) -> Result<(), SnapshotError> {
     checkpoint(&group.replica)?;
@@ -80,8 +80,8 @@ fn send(
     quorate_snapshot::access::warning(group.state.read().auth()).inspect(|it| tracing::warn!("{it}"));
     let measured = measure(&view)?;
     let left = measured.bytes();
-    let mut blobs =
-        Blobs { messages, runtime: &group.node.runtime, left, blob: Vec::with_capacity(BLOB_BYTES) };
+    let blob = Vec::with_capacity(BLOB_BYTES);
+    let mut blobs = Blobs { messages, recheck: &recheck, runtime: &group.node.runtime, left, blob };
     let hash = write(&view, &measured, &mut blobs)?;
     blobs.flush()?;
     // As in etcd, the file's hash follows the data in a separate message.
@@ -92,6 +92,7 @@ fn send(
 /// A writer that sends a snapshot file as gRPC messages. etcd calls the data of each a *blob*.
 struct Blobs<'a> {
     messages: &'a Sender<Result<pb::SnapshotResponse, Status>>,
+    recheck: &'a dyn Fn() -> Result<(), ApiError>,
     runtime: &'a Handle,
     /// Bytes of the file that are not sent yet.
     left: u64,
@@ -106,9 +107,10 @@ impl Blobs<'_> {
             blob,
             version: SNAPSHOT_VERSION.into(),
         };
-        let sending = self.messages.send(Ok(message));
+        let right = (self.recheck)();
+        let sending = self.messages.send(right.map(|()| message).map_err(Status::from));
         match self.runtime.block_on(async { tokio::time::timeout(STALL_TIMEOUT, sending).await }) {
-            Ok(Ok(())) => Ok(()),
+            Ok(Ok(())) => right.map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error)),
             Ok(Err(_)) => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client has gone")),
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the client takes nothing more")),
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, stream};
-use quorate_admin::transfer::{Answers, next};
+use quorate_admin::transfer::{Answers, Parts, next};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_kafka::Right;
@@ -21,7 +21,7 @@ use quorate_streams::{
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::{Call, invalid, only, partition, partitions, status_of};
 
@@ -136,7 +136,7 @@ impl Call<'_> {
 
     pub fn copy(
         self,
-        parts: Streaming<pb::TopicCopyRequest>,
+        parts: Parts<pb::TopicCopyRequest>,
     ) -> Result<Answers<pb::TopicCopyResponse>, ApiError> {
         self.check_can_follow()?;
         let Call { caller, streams, users } = self;
@@ -207,7 +207,7 @@ impl Call<'_> {
 async fn upload(
     streams: &Streams,
     users: &Auth,
-    mut parts: Streaming<pb::TopicCopyRequest>,
+    mut parts: Parts<pb::TopicCopyRequest>,
 ) -> Result<pb::TopicCopyResponse, Status> {
     let pb::TopicCopyRequest { ranges, data } = next(&mut parts).await?;
     let size: usize = ranges.iter().map(|range| range.size as usize).sum();

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_admin::transfer::{Answers, STALL_TIMEOUT, decode, next};
+use quorate_admin::transfer::{Answers, Parts, STALL_TIMEOUT, decode, next};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_files::{Blob, Content, Error, Import};
@@ -12,7 +12,7 @@ use quorate_s3_host::S3Service;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use crate::files::status_of;
 
@@ -61,7 +61,7 @@ pub async fn missing(
 
 pub fn restore(
     store: Arc<S3Service>,
-    parts: Streaming<pb::BlobRestoreRequest>,
+    parts: Parts<pb::BlobRestoreRequest>,
 ) -> Answers<pb::BlobRestoreResponse> {
     let (answers, stream) = mpsc::channel(1);
     store.runtime.clone().spawn(async move { _ = answers.try_send(upload(&store, parts).await) });
@@ -72,7 +72,7 @@ pub fn restore(
 /// abandon the upload.
 async fn upload(
     store: &S3Service,
-    mut parts: Streaming<pb::BlobRestoreRequest>,
+    mut parts: Parts<pb::BlobRestoreRequest>,
 ) -> Result<pb::BlobRestoreResponse, Status> {
     let pb::BlobRestoreRequest { bucket, origin, blob, mut data } = next(&mut parts).await?;
     let saved: Blob = decode(blob)?;
