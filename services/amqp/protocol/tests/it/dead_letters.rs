@@ -275,3 +275,21 @@ fn a_delayed_dead_letter_waits_for_a_full_queue() {
     cluster.exchange(client, &message(1, to("", "q"), &delayed, b"m").repeat(2));
     assert_eq!(collect(&mut cluster, client, "dead"), ["m", "m"]);
 }
+
+#[test]
+fn a_delayed_message_that_waits_is_retried_soon_and_outlasts_a_new_declaration_of_its_queue() {
+    let (mut cluster, client) = Cluster::with_queues([declare_with("q", [NO_ROOM, REFUSING])]);
+    cluster.call(client, declare_delaying("x", "fanout"));
+    cluster.call(client, bind("q", "x", ""));
+    let delayed = Properties::default().with_headers(&table([("x-delay", I32(20_000))]));
+    cluster.exchange(client, &message(1, to("x", ""), &delayed, b"m"));
+    cluster.run_for(44);
+    cluster.members[0].checkpoint();
+    cluster.call(client, QueueDelete { queue: short("q"), ..Default::default() });
+    cluster.run_for(10);
+    cluster.call(client, declare("q"));
+    cluster.call(client, bind("q", "x", ""));
+    cluster.run_for(24);
+    assert_eq!(cluster.take_bodies(client, "q"), ["m"]);
+    assert_eq!(dropped(&cluster), []);
+}

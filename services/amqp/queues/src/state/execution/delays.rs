@@ -13,22 +13,24 @@ use crate::limits::{CLEANUP_STEP, COPY_WORK_BYTES};
 use crate::matching::Steps;
 use crate::output::MessageId;
 use crate::state::records::ExchangeId;
-use crate::state::timers::{Deadline, Purpose};
+use crate::state::timers::{Deadline, Purpose, Timer};
 use crate::{delay, rules};
 
 impl Execution<'_> {
-    pub(super) fn end_delay(&mut self, exchange: ExchangeId, message: MessageId, waited: Deadline) {
-        let was_stalled = waited.is_stalled();
+    pub(super) fn end_delay(&mut self, exchange: ExchangeId, message: MessageId, ended: Timer) {
+        let was_stalled = ended.deadline.is_stalled();
+        let retry = Purpose::DelayRetry(exchange, message);
+        let has_waited = ended.purpose == retry;
+        let pause = next_attempt(if has_waited { ended.deadline } else { Deadline::After(0) });
         match self.route_delayed(exchange, message) {
-            Ok(routed) if self.must_wait_for_queue(&routed) => {
-                return self.set_timer(Purpose::Delay(exchange, message), next_attempt(waited));
-            }
+            Ok(routed) if self.must_wait_for_queue(&routed) => return self.set_timer(retry, pause),
+            // The full queue may be between its deletion and its new binding.
+            Err(DropReason::Unroutable) if has_waited => return self.set_timer(retry, pause),
             Ok(routed) => {
                 if let Some(lacks) =
                     self.content.shortage(message, routed.reached.count(), was_stalled, self.quota_bytes)
                 {
-                    return self
-                        .set_timer(Purpose::Delay(exchange, message), Deadline::Stalled { lacks, message });
+                    return self.set_timer(ended.purpose, Deadline::Stalled { lacks, message });
                 }
                 self.enqueue_forwarded(routed);
             }
@@ -63,11 +65,11 @@ impl Execution<'_> {
         let content = &mut *self.content;
         for _ in 0..CLEANUP_STEP + content.messages.new_count() {
             let Some((exchange, _)) = content.topology.abandoned.first_from(ExchangeId(0)) else { break };
-            let Some(message) = content.timers.first_delayed_by(exchange) else {
+            let Some((purpose, message)) = content.timers.first_delayed_by(exchange) else {
                 content.topology.abandoned.remove(exchange);
                 continue;
             };
-            content.remove_timer(Purpose::Delay(exchange, message));
+            content.remove_timer(purpose);
             content.messages.release(message);
             content.counters.count_dropped(DropReason::ExchangeDeleted, 1);
         }
