@@ -120,6 +120,8 @@ mod long {
         };
         (0..6).for_each(|at| cluster.launch_among(at, &[0, 1, 2, 3, 4, 5], &[&flag(at)]));
         (0..6).for_each(|at| cluster.await_ready(at));
+        // With five replicas on six members, the small disks could not be relieved.
+        cluster.retry(&[0], &["replicas", "3"], TIMEOUT);
         json(&cluster, "balance off");
         let mut store = Store::of(cluster);
         let objects = Objects::from_iter((0..640).map(|number| (format!("{number:03}"), BLOCK_BYTES / 4)));

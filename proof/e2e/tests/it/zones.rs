@@ -299,6 +299,8 @@ mod long {
     #[test]
     fn a_small_disk_gets_what_fits_and_holds_up_no_repair() {
         let mut store = Store::of(Cluster::found(at_any_level(5).with_s3(), 4));
+        // With five replicas, every member would need room for everything.
+        store.cluster.retry(&[0], &["replicas", "3"], TIMEOUT);
         let objects = Objects::from_iter((0..192).map(|number| (format!("{number:03}"), BLOCK_BYTES / 2)));
         store.fill(BUCKET, &objects);
         let folder = store.cluster.home().join("small");

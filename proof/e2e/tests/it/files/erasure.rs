@@ -130,7 +130,7 @@ mod long {
         let cluster = Cluster::start(setup(5));
         cluster.ok(0, &["replicas", "5"]);
         let refusal = said(&cluster.run(&[0], &["files", "erasure", "3+2"]));
-        assert!(refusal.contains("`quorate replicas`"), "{refusal}");
+        assert!(refusal.contains("`quorate replicas 3` allows it"), "{refusal}");
     }
 
     /// Converts while a client reads and writes, and each member is killed once. Returns what was written.

@@ -180,7 +180,12 @@ impl PlacementWorld {
                 self.changed_at = self.now;
             }
         }
-        let is_complete = |member: &u64| can_write(member) && copies.bytes[member] == REPLICA_BYTES;
+        // A group waits only for its learners. A voter that a recall has brought back needs no room.
+        let is_voter = |member: &u64| copies.kind.has_consensus() && copies.voters.contains(member);
+        let is_complete = |member: &u64| {
+            (is_voter(member) && self.hosts[member].is_up)
+                || (can_write(member) && copies.bytes[member] == REPLICA_BYTES)
+        };
         if copies.reported < entry.generation
             && !entry.replicas.is_empty()
             && entry.joining.iter().all(is_complete)
