@@ -82,7 +82,7 @@ fn back_up(endpoint: &str, home: &Path) -> bool {
 }
 
 #[test]
-fn the_backup_has_all_keyspaces_and_deletes_old_files_only_after_success() {
+fn the_backup_has_all_keyspaces_and_deletes_no_snapshot() {
     let cluster = start(1);
     let created = post(&cluster.endpoint(0), "/v3/keyspace/create", r#"{"name":"tenant-7"}"#);
     assert_eq!(created.status, 200, "{}", created.body);
@@ -90,16 +90,11 @@ fn the_backup_has_all_keyspaces_and_deletes_old_files_only_after_success() {
     let (home, backups) = (home.path(), home.path().join("backups"));
     symlink(program(), home.join("quorate")).expect("a link");
     fs::create_dir(&backups).expect("a directory");
-    let (old, other) = (backups.join("default-20200101T000000Z.db"), backups.join("mine.db"));
-    for file in [&old, &other] {
-        fs::write(file, "").expect("a file");
-        assert!(
-            Command::new("touch").args(["-d", "2020-01-01"]).arg(file).status().expect("touch").success()
-        );
-    }
-    assert!(!back_up("127.0.0.1:1", home) && old.exists(), "a failure must delete nothing");
+    let old = backups.join("default-20200101T000000Z.db");
+    fs::File::create(&old).and_then(|file| file.set_modified(std::time::UNIX_EPOCH)).expect("a file");
+    assert!(!back_up("127.0.0.1:1", home));
     assert!(back_up(&cluster.endpoint(0), home));
-    assert!(!old.exists() && other.exists());
+    assert!(old.exists(), "it may be the only backup of a lost cluster");
     let listed = ok(&["backup", "list", backups.to_str().expect("a path"), "--run=latest"]);
     assert!(listed.contains("default") && listed.contains("tenant-7"), "{listed}");
 }
