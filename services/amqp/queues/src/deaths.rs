@@ -79,8 +79,13 @@ pub struct Trail<'a> {
 }
 
 impl<'a> Trail<'a> {
-    pub fn new(headers: &'a Table) -> Self {
-        let automatic = history(headers).take_while(|it| text(*it, "reason") != DropReason::Rejected.name());
+    /// With `has_safeguards`, reaching a delivery limit counts as a rejection, since it needs a consumer, too.
+    pub fn new(headers: &'a Table, has_safeguards: bool) -> Self {
+        let is_rejection = |reason: &str| {
+            reason == DropReason::Rejected.name()
+                || (has_safeguards && reason == DropReason::DeliveryLimit.name())
+        };
+        let automatic = history(headers).take_while(|it| !is_rejection(text(*it, "reason")));
         let queues: Vec<_> = automatic.map(|death| text(death, "queue")).collect();
         Trail { is_full: queues.len() >= MAX_DEATHS, queues: queues.into_iter().collect() }
     }

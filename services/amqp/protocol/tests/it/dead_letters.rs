@@ -293,3 +293,21 @@ fn a_delayed_message_that_waits_is_retried_soon_and_outlasts_a_new_declaration_o
     assert_eq!(cluster.take_bodies(client, "q"), ["m"]);
     assert_eq!(dropped(&cluster), []);
 }
+
+#[test]
+fn from_level_8_on_a_message_returns_to_the_queue_whose_delivery_limit_it_has_reached() {
+    for (is_upgraded, kept) in [(true, 1), (false, 0)] {
+        let (mut cluster, client) = Cluster::at_level_7(2).and_queues([
+            declare_with_dead_letters("work", "retry", &[("x-delivery-limit", I32(0))]),
+            declare_with_dead_letters("retry", "work", &[("x-message-ttl", I32(500))]),
+        ]);
+        if is_upgraded {
+            cluster.raise_level();
+        }
+        cluster.publish(client, "work", ["m"]);
+        cluster.call(client, get("work"));
+        cluster.call(client, reject(1, true));
+        cluster.run_for(6);
+        assert_eq!((cluster.depth(client, "work"), cluster.depth(client, "retry")), (kept, 0));
+    }
+}

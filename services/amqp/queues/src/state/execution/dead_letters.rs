@@ -149,7 +149,7 @@ impl Execution<'_> {
         if reached.count() == 0 {
             return Err(DropReason::Unroutable);
         }
-        let trail = Trail::new(&headers);
+        let trail = Trail::new(&headers, self.content.has_safeguards());
         reached.queues.retain(|queue| !trail.has(&self.content.topology.queues[*queue].name));
         if reached.count() == 0 {
             return Err(DropReason::Cycle);
