@@ -31,24 +31,34 @@ type Name = (String, u128);
 
 /// The cuts of one query's topics. Errors begin with the name of a topic.
 #[derive(Default)]
-pub struct Cuts(Mutex<BTreeMap<Name, Cut>>);
+pub struct Cuts(Mutex<BTreeMap<Name, Result<Cut, String>>>);
 
 impl Cuts {
-    /// Returns the cut of a topic. The first call fixes it, together with those of the `others`.
+    /// Returns the cut of a topic. The first call fixes it, together with those of the `others`. One of
+    /// those that cannot be opened fails only the calls that ask for it.
     pub fn of(&self, topic: Name, others: Vec<Name>) -> Result<Cut, String> {
         let mut cuts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !cuts.contains_key(&topic) {
             let all = others.into_iter().chain([topic.clone()]);
             let names = BTreeSet::from_iter(all.filter(|name| !cuts.contains_key(name)));
-            cuts.extend(Search::begin(names)?.finish()?);
+            let mut search = Search::default();
+            for name in names {
+                match search.open(&name) {
+                    Err(cause) if name == topic => return Err(cause),
+                    Err(cause) => _ = cuts.insert(name, Err(cause)),
+                    Ok(()) => {}
+                }
+            }
+            cuts.extend(search.finish()?.into_iter().map(|(name, cut)| (name, Ok(cut))));
         }
-        Ok(cuts[&topic].clone())
+        cuts[&topic].clone()
     }
 }
 
 /// The high watermarks of each topic, and the producers whose transactions were ongoing just before.
 type Round = (Vec<BTreeMap<i32, i64>>, BTreeSet<i64>);
 
+#[derive(Default)]
 struct Search {
     /// The offsets of each cut end where the last round does.
     topics: Vec<(Name, Topic<'static>, Cut)>,
@@ -62,20 +72,17 @@ fn about((name, _): &Name) -> impl Fn(String) -> String {
 }
 
 impl Search {
-    fn begin(names: BTreeSet<Name>) -> Result<Self, String> {
-        let mut topics: Vec<(Name, Topic<'static>, Cut)> = vec![];
-        for name in names {
-            let mut topic = Topic::new(&name.0, name.1, &|| false).map_err(about(&name))?;
-            if let Some((_, first, _)) = topics.first() {
-                topic.share_runtime(first);
-            }
-            let part = |(index, offsets): (i32, Range<i64>)| {
-                (index, Part { stable_offset: offsets.end, offsets, hidden: vec![] })
-            };
-            let cut = topic.offsets().map_err(about(&name))?.into_iter().map(part).collect();
-            topics.push((name, topic, cut));
+    fn open(&mut self, name: &Name) -> Result<(), String> {
+        let mut topic = Topic::new(&name.0, name.1, &|| false).map_err(about(name))?;
+        if let Some((_, first, _)) = self.topics.first() {
+            topic.share_runtime(first);
         }
-        Ok(Search { topics, transactions: Transactions::default(), tagged: vec![] })
+        let part = |(index, offsets): (i32, Range<i64>)| {
+            (index, Part { stable_offset: offsets.end, offsets, hidden: vec![] })
+        };
+        let cut = topic.offsets().map_err(about(name))?.into_iter().map(part).collect();
+        self.topics.push((name.clone(), topic, cut));
+        Ok(())
     }
 
     fn finish(mut self) -> Result<Vec<(Name, Cut)>, String> {

@@ -103,8 +103,8 @@ class Topics(Case):
 
     def test_an_open_transaction_splits_no_other(self):
         self.fill([{"partition": 0, "value": '{"n":0}', "timestamp": JANUARY_MS}], partitions=2)
-        store().create_topic(f"{self.name}.other")
-        store().produce(f"{self.name}.other", ['{"n":0}'])
+        store().create_topic(f"{self.name}_other")
+        store().produce(f"{self.name}_other", ['{"n":0}'])
         whole, unfinished = self.transactional("whole"), self.transactional("open")
 
         def write(producer, n, partition, suffix=""):
@@ -231,6 +231,21 @@ class Topics(Case):
                 print("SELECT sum(n) AS total FROM t;", file=prompt.stdin, flush=True)
                 self.assertEqual(json.loads(prompt.stdout.readline()), {"total": total})
                 store().produce(self.name, ['{"n":1}'])
+
+    def test_a_deleted_topic_fails_no_query_of_another(self):
+        self.fill(['{"n":1}'])
+        other = f"{self.name}_other"
+        store().create_topic(other, 1)
+        store().produce(other, ['{"n":2}'])
+        with subprocess.Popen(
+            [COMPUTE, "sql", "--format=json", self.table, f"--table=u=topic:{other}"], stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE, text=True, env=self.environment(),
+        ) as prompt:
+            print("SELECT sum(n) AS total FROM u;", file=prompt.stdin, flush=True)
+            self.assertEqual(json.loads(prompt.stdout.readline()), {"total": 2})
+            store().operate("topic", "delete", f"shop.{other}")
+            answer, _ = prompt.communicate("SELECT sum(n) AS total FROM t;\n", SECONDS)
+        self.assertEqual(json.loads(answer), {"total": 1})
 
     def test_deleted_records_are_not_asked_for(self):
         self.fill([json.dumps({"n": n}) for n in range(10)])
