@@ -79,7 +79,7 @@ pub struct Trail<'a> {
 }
 
 impl<'a> Trail<'a> {
-    /// With `has_safeguards`, reaching a delivery limit counts as a rejection, since it needs a consumer, too.
+    /// With `has_safeguards`, reaching a delivery limit counts as a rejection: it needs a consumer, too.
     pub fn new(headers: &'a Table, has_safeguards: bool) -> Self {
         let is_rejection = |reason: &str| {
             reason == DropReason::Rejected.name()
