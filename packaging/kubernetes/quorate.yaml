@@ -83,9 +83,7 @@ spec:
   template:
     metadata:
       labels: {app: quorate}
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "2381"
+      # annotations: {prometheus.io/scrape: "true", prometheus.io/port: "2381"}
     spec:
       # On a cluster with one node, to try it out, leave the affinity out.
       affinity:
@@ -143,7 +141,9 @@ spec:
             - --data-dir=/data/member
             - --address=$(POD).quorate.$(NAMESPACE).svc
             - --set=certificate-hosts=quorate-client,quorate-client.$(NAMESPACE).svc,localhost
-            - --set=listen-metrics-urls=http://0.0.0.0:2381
+            # Metrics name what all applications own, and only the NetworkPolicy guards their port. If your network plugin
+            # enforces policies, write http://0.0.0.0:2381 here, and enable the pods' annotations.
+            - --set=listen-metrics-urls=
             # For all caches together. Raise the memory's request and limit with it.
             - --set=cache-memory=1GB
             # For blocks on a volume of their own, enable this and the two entries named `blocks` before the first start:
@@ -167,13 +167,18 @@ spec:
           # Clients are sent here only while the member can read with a majority. A rolling update, and the disruption
           # budget, also wait until it has loaded its caches, and fetched the blocks that it has missed.
           readinessProbe:
-            httpGet: {path: "/readyz?include=caches&include=blocks", port: metrics}
+            httpGet: {path: "/readyz?include=caches&include=blocks", port: client, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
-          # A member that receives a large state, or waits for the others, must not be restarted.
+          # The port opens once the member has its state. Until then it must not be restarted, however long that takes.
+          startupProbe:
+            httpGet: {path: /livez, port: client, scheme: HTTPS}
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 1000000
           livenessProbe:
-            httpGet: {path: /livez, port: metrics}
+            httpGet: {path: /livez, port: client, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
@@ -251,12 +256,6 @@ spec:
               volumeMounts:
                 - &backups {name: backups, mountPath: /backups}
                 - {name: authority, mountPath: /etc/quorate, readOnly: true}
-            - name: verify
-              image: quorate:latest
-              args: [backup, verify, /backups/quorate, --run=latest]
-              resources: *resources
-              securityContext: *restricted
-              volumeMounts: [*backups]
           containers:
             - name: prune
               image: quorate:latest

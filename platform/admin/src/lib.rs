@@ -34,7 +34,7 @@ pub mod trash;
 pub mod withdrawal;
 
 pub use admission::{Admission, Caller, Gate, Service};
-pub use member::{api_error, confirm_read, propose, refusal, service, users};
+pub use member::{agreed_time_us, api_error, confirm_read, propose, refusal, service, users};
 pub use registry::{
     Api, BuildResult, DevClient, Flag, HttpApi, Port, ReadinessCheck, Registration, Registry,
 };

@@ -21,6 +21,12 @@ pub fn api_error(error: RequestError) -> ApiError {
     }
 }
 
+/// Returns the time from which a keyspace takes a new revision. One wrong clock does not change it.
+pub async fn agreed_time_us(cluster: &Cluster) -> Result<u64, ApiError> {
+    let volumes = cluster.volumes().ok_or(ApiError::Stopped)?.volumes;
+    volumes.agreed_ms().await.map(|ms| ms.saturating_mul(1000)).map_err(|_| ApiError::ClocksDisagree)
+}
+
 /// Returns the running service of type `S`. Fails once the member is stopping.
 pub fn service<S: Any + Send + Sync>(cluster: &Cluster) -> Result<Arc<S>, ApiError> {
     let mut all = cluster.services().into_iter().map(|service| service as Arc<dyn Any + Send + Sync>);

@@ -179,6 +179,11 @@ errors! {
         "quorate: applications need authentication in all keyspaces: delete them, and empty the trash";
     LockedRoot: FailedPrecondition,
         "quorate: the saved user root has no password: restore into a cluster of `quorate init`";
+    ClocksDisagree: Unavailable,
+        "quorate: no majority of the members answers with the same time: start them, and synchronize their clocks";
+    ClockBehind: FailedPrecondition,
+        "quorate: the cluster's time is behind the keyspace's revision, so revisions could be used twice: correct \
+         the clocks, or use `quorate restore --bump-revision`";
     ApplicationFull: ResourceExhausted, "quorate: the application is above its quota of bytes";
     ApplicationConnections: ResourceExhausted, "quorate: the application is at its quota of connections";
     LastReplica: FailedPrecondition, "quorate: the member has the only replica of a keyspace";

@@ -3,7 +3,8 @@
 //!
 //! A file's name is a hash of the blob's identity, and blobs never change. So a run needs no index to know
 //! which blobs the pool already has. A file ends with a big-endian CRC-32C, computed over its name and its
-//! data.
+//! data. A run reads a file before it reuses it, and replaces it if it is damaged. An object store's own
+//! checksum cannot stand in for that: it describes the last upload, not what a download returns today.
 //!
 //! A run writes new files into its own folder first, and moves them to the pool in batches once they are
 //! durable. So a file in the pool is whole even after a crash. If a run is killed, the next run can reuse the
@@ -24,8 +25,8 @@ use sha2::{Digest, Sha256};
 
 use super::folder::Folder;
 use super::location::create_dir;
-use super::session::locked;
-use super::{Location, Result, damaged, failed};
+use super::session::{Session, locked};
+use super::{Location, Result, damaged, failed, is_damage};
 
 const SUM_BYTES: u64 = 4;
 
@@ -132,6 +133,15 @@ impl Pool {
         }
         Ok(Reader { file, path, left: size, sum: name.first_sum() })
     }
+
+    /// Reads a file, and checks its size and checksum. `on_read` gets the number of bytes after each read.
+    pub(crate) fn verify(&self, name: Name, size: u64, on_read: impl Fn(u64)) -> Result<()> {
+        let mut file = self.open(name, size)?;
+        while let Some(part) = file.read_part()? {
+            on_read(part.len() as u64);
+        }
+        Ok(())
+    }
 }
 
 pub struct Reader {
@@ -170,7 +180,8 @@ struct Batch {
 }
 
 /// Adds the files of one run to the pool.
-pub struct Adder {
+pub struct Adder<'a> {
+    session: &'a Session,
     pool: Pool,
     /// The folder of the files that are not durable yet; `None` in an object store.
     staging: Option<PathBuf>,
@@ -183,22 +194,31 @@ pub struct Adder {
 /// A callback that receives the bytes of a new file, part by part.
 pub type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
 
-impl Adder {
-    pub(crate) fn new(pool: Pool, run_dir: &Location) -> Result<Adder> {
+impl<'a> Adder<'a> {
+    pub(crate) fn new(session: &'a Session, pool: Pool, run_dir: &Location) -> Result<Self> {
         let staging = run_dir.local().map(|path| path.join("new"));
         staging.as_deref().map(create_dir).transpose()?;
-        Ok(Adder { pool, staging, batch: Mutex::default(), failure: Mutex::default() })
+        Ok(Adder { session, pool, staging, batch: Mutex::default(), failure: Mutex::default() })
     }
 
-    /// Adds a file with the bytes that `fill` writes, unless the pool has it or this run is adding it.
+    /// Adds a file with the bytes that `fill` writes, unless the pool has it intact or this run is adding it.
     pub fn add(&self, name: Name, size: u64, fill: impl FnOnce(Sink<'_>) -> Result<()>) -> Result<()> {
-        if self.pool.path(name).has_size(size.saturating_add(SUM_BYTES)) {
-            return Ok(());
+        let verify = || self.pool.verify(name, size, |read| self.session.advance(read));
+        let is_present = self.pool.path(name).has_size(size.saturating_add(SUM_BYTES));
+        if is_present {
+            match verify() {
+                Err(error) if is_damage(&error) => {
+                    self.session.warn(format_args!("{error}: copying it again"))
+                }
+                result => return result,
+            }
         }
         let Some(staging) = &self.staging else {
             let mut file = self.pool.path(name).create()?;
             write(&mut |part| file.write(part), name, size, fill)?;
-            return file.finish();
+            file.finish()?;
+            // An upload counts as complete if the object has its size, which the damaged one has too.
+            return if is_present { verify() } else { Ok(()) };
         };
         let path = staging.join(name.to_string());
         let mut file = match File::options().write(true).create_new(true).mode(0o600).open(&path) {

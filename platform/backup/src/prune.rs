@@ -2,7 +2,8 @@
 //! not need.
 //!
 //! To know what is still needed, the command must read the manifest of every run, and the files of all
-//! remaining runs. If any of these cannot be read, nothing is deleted.
+//! remaining runs. It also verifies the files in the pool that these runs need, so that no sound run gives
+//! way to a damaged one. If any of these cannot be read, nothing is deleted.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
@@ -28,7 +29,8 @@ const NAMES_PER_PASS: u64 = 1_500_000;
 /// Delete old runs (backups), and the objects that no remaining run needs
 ///
 /// A run is kept if --keep or --keep-days selects it. For each cluster backed up in the folder, the newest
-/// complete run and all later runs are always kept. Pruning waits for other commands that use the folder.
+/// complete run and all later runs are always kept. Pruning waits for other commands that use the folder. It
+/// reads every byte of the runs that are kept, and deletes nothing if one is damaged.
 #[derive(Debug, Clone, clap::Args)]
 #[command(group = clap::ArgGroup::new("kept").required(true).multiple(true))]
 pub struct Prune {
@@ -80,11 +82,7 @@ impl Prune {
                 folder.path
             )));
         }
-        let unreadable = |run: &str, error| {
-            let remedy =
-                format!("nothing is deleted; if you can do without it, remove {}", folder.run_dir(run));
-            ClientError::Explained(Box::new(error), remedy)
-        };
+        let unreadable = |run: &str, error| unreadable(&folder, run, error);
         let manifests = runs.iter().map(|run| folder.manifest(run).map_err(|error| unreadable(run, error)));
         let manifests: Vec<pb::BackupManifest> = manifests.collect::<Result<_>>()?;
         let expired = self.choose(&manifests, now_ms());
@@ -109,9 +107,11 @@ impl Prune {
                 checked_records(session, &folder, run, manifest).map_err(|error| unreadable(run, error))?,
             );
         }
+        let passes = count_passes(&Pool::of(&folder))?;
+        verify_pool(session, &folder, &records, passes)?;
         folder.delete_runs(&deleted)?;
         session.begin("deleting objects".into(), None);
-        let freed = sweep(session, &Pool::of(&folder), &records)?;
+        let freed = sweep(session, &Pool::of(&folder), &records, passes)?;
         session.clear();
         let count = counted(deleted.len() as u64, "run");
         let text = format!("Deleted {count} and {} of objects; {} kept\n", bytes(freed), kept.len());
@@ -119,46 +119,69 @@ impl Prune {
     }
 }
 
-/// Verifies the checksums of a backup run's files. Returns the files with their groups.
+fn unreadable(folder: &Folder, run: &str, error: ClientError) -> ClientError {
+    let remedy = format!("nothing is deleted; if you can do without it, remove {}", folder.run_dir(run));
+    ClientError::Explained(Box::new(error), remedy)
+}
+
+/// The file of a group in a run that stays.
+struct Records<'a> {
+    run: &'a str,
+    group: Group<'a>,
+    file: Location,
+    is_saved_whole: bool,
+}
+
+/// Verifies the checksums of a backup run's files, and returns them.
 fn checked_records<'a>(
     session: &'a Session,
     folder: &Folder,
-    run: &str,
+    run: &'a str,
     manifest: &'a pb::BackupManifest,
-) -> Result<Vec<(Group<'a>, Location)>> {
+) -> Result<Vec<Records<'a>>> {
     let mut records = Vec::new();
     for entry in manifest.entries.iter().filter(|entry| !entry.sha256.is_empty()) {
         let group = session.group(entry.group.as_ref())?;
         let file = group.file(&folder.run_dir(run));
         group.kind.verify(&file, entry, &mut |size| session.advance(size))?;
-        // Do not check a group whose backup failed: it may lack pool files. That is safe, because an
-        // incomplete run does not count towards `--keep`.
-        if entry.failure.is_empty() {
-            check_pool(&Pool::of(folder), group, &file)?;
-        }
-        records.push((group, file));
+        records.push(Records { run, group, file, is_saved_whole: entry.failure.is_empty() });
     }
     Ok(records)
 }
 
-/// Checks that the pool has a file of the right size for everything that a group's file refers to. The
-/// files' contents are not read.
-fn check_pool(pool: &Pool, group: Group<'_>, file: &Location) -> Result<()> {
-    let check = |content: pb::SavedContent| {
-        let name = Name::of(&content)?;
-        if pool.size(name)? == content.size { Ok(()) } else { Err(super::damaged(&pool.path(name))) }
-    };
-    in_parallel(|submit| group.kind.for_each_content(file, &mut |_, content| submit(content)), check)
-}
-
-/// Deletes every file in the pool that these files do not refer to. Returns the number of bytes freed.
-fn sweep(session: &Session, pool: &Pool, records: &[(Group<'_>, Location)]) -> Result<u64> {
+fn count_passes(pool: &Pool) -> Result<u64> {
     let mut files: u64 = 0;
     pool.for_each(0..=u8::MAX, |_| {
         files += 1;
         Ok(())
     })?;
-    let passes = files.div_ceil(NAMES_PER_PASS).min(256);
+    Ok(files.div_ceil(NAMES_PER_PASS).clamp(1, 256))
+}
+
+/// Reads each file in the pool that these records refer to, once. A group whose backup failed is left out,
+/// since it may lack files. That is safe, because an incomplete run does not count towards `--keep`.
+fn verify_pool(session: &Session, folder: &Folder, records: &[Records<'_>], passes: u64) -> Result<()> {
+    let pool = Pool::of(folder);
+    session.begin("verifying the objects".into(), None);
+    for pass in 0..passes {
+        let mut seen = HashSet::new();
+        for Records { run, group, file, .. } in records.iter().filter(|it| it.is_saved_whole) {
+            let list = |submit: &mut dyn FnMut((Name, u64)) -> Result<()>| {
+                group.kind.for_each_content(file, &mut |_, content| {
+                    let name = Name::of(&content)?;
+                    let is_due = u64::from(name.shard()) % passes == pass && seen.insert(name);
+                    if is_due { submit((name, content.size)) } else { Ok(()) }
+                })
+            };
+            in_parallel(list, |(name, size)| pool.verify(name, size, |read| session.advance(read)))
+                .map_err(|error| unreadable(folder, run, error))?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes every file in the pool that these files do not refer to. Returns the number of bytes freed.
+fn sweep(session: &Session, pool: &Pool, records: &[Records<'_>], passes: u64) -> Result<u64> {
     let freed = AtomicU64::new(0);
     let delete = |name| {
         let size = pool.size(name)?;
@@ -170,7 +193,7 @@ fn sweep(session: &Session, pool: &Pool, records: &[(Group<'_>, Location)]) -> R
     for pass in 0..passes {
         let is_in_pass = |shard: &u8| u64::from(*shard) % passes == pass;
         let mut needed = HashSet::new();
-        for (group, file) in records {
+        for Records { group, file, .. } in records {
             group.kind.for_each_content(file, &mut |_, content| {
                 needed.extend(Some(Name::of(&content)?).filter(|name| is_in_pass(&name.shard())));
                 Ok(())

@@ -37,7 +37,7 @@ pub const NO_MAJORITY: &str = "no majority of its replicas is left (see `quorate
 /// A run that is being made.
 pub struct Run<'a> {
     pub session: &'a Session,
-    pub pool: Adder,
+    pub pool: Adder<'a>,
     dir: Location,
     /// The bytes that were copied from the cluster.
     copied: AtomicU64,
@@ -59,7 +59,7 @@ pub fn run(session: &Session, path: &Path, only: &[String]) -> Result<()> {
         ));
     }
     let dir = folder.unfinished_dir(&name);
-    let pool = Adder::new(Pool::of(&folder), &dir)?;
+    let pool = Adder::new(session, Pool::of(&folder), &dir)?;
     let run = Run { session, pool, dir, copied: AtomicU64::new(0) };
     let mut incomplete = Vec::new();
     for (saved, entry) in groups.iter().zip(run.save_all(&groups)?) {
@@ -113,6 +113,7 @@ fn plan(session: &Session, only: &[String]) -> Result<pb::BackupManifest> {
         applications,
         pins,
         only: only.into(),
+        has_owners: true,
         ..Default::default()
     };
     manifest.revoked_certificates = match session.call(&pb::CertificateListRequest {}) {

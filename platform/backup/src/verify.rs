@@ -48,7 +48,7 @@ pub fn run(session: &Session, path: &Path, only: Option<&str>) -> Result<()> {
     session.clear();
     if let faults @ 1.. = check.faults.into_inner() {
         return Err(ClientError::Input(format!(
-            "{} in {}; delete a damaged file in blobs, and the next run copies it again if the cluster has it",
+            "{} in {}; the next run replaces a damaged file in blobs if the cluster still has its data",
             counted(faults, "fault"),
             path.display()
         )));
@@ -71,15 +71,11 @@ impl Check<'_> {
     }
 
     fn read_file(&self, name: Name, size: u64) -> Result<()> {
-        let mut file = self.pool.open(name, size)?;
-        while let Some(part) = file.read_part()? {
-            self.count(part.len() as u64);
-        }
-        Ok(())
+        self.pool.verify(name, size, |read| self.count(read))
     }
 
     /// Reads the pool, and returns its damaged files. A damaged file is a fault even if no run refers to it,
-    /// because a later run would reuse it as if it were intact.
+    /// because it shows that the disk or the store fails.
     fn whole_pool(&self) -> Result<HashSet<Name>> {
         self.session.begin("reading the objects".into(), None);
         let damaged = Mutex::new(HashSet::new());

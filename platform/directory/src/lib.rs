@@ -62,7 +62,7 @@ pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
 pub use erasure::{CodedVolume, Erasure, ErasureChange, Position};
 pub use error::Error;
 pub use kind::{GroupKind, is_system_group};
-pub use lineage::{BLIND_REVISION_STEP, Lineage, LineageChange, revision_after_loss};
+pub use lineage::{BLIND_REVISION_STEP, Lineage, LineageChange, revision_after_loss, revision_by_clock};
 pub use recovery::{Rebuild, Recovery};
 pub use shard_map::{MAX_CACHE_SHARDS, MigrationStep, SLOT_COUNT, ShardMap, SlotMigration, SlotRange};
 pub use sharding::{CacheOptions, CacheSpec, Sharding, ShardingChange};

@@ -7,13 +7,17 @@
 //! and the same backup can be restored twice. So the new revision comes from the clock, which advances faster
 //! than a keyspace does, and all earlier revisions count as compacted.
 //!
-//! | a keyspace | continues at | which is set by |
-//! |---|---|---|
-//! | is loaded from a snapshot | [`revision_after_loss`] | the member that loads it |
-//! | is rebuilt from one replica | the same | that replica, before the others copy it |
-//! | is the default keyspace of `snapshot restore` | the same | a command, before any client is served |
-//! | is created under a name that may have been in use | the same | [`LineageChange::NextRevision`] |
-//! | returns from the trash after a successor | the same | a command, before it has its name back |
+//! | a keyspace | its revision is set by | from the time of | if that is behind its revision |
+//! |---|---|---|---|
+//! | is loaded from a snapshot | the member that loads it | a majority | refused without a bump |
+//! | is the default keyspace of `snapshot restore` | a command, before any client is served | a majority | refused without a bump |
+//! | is created under a name that may have been in use | [`LineageChange::NextRevision`] | a majority | [`revision_after_loss`] |
+//! | returns from the trash after a successor | a command, before it has its name back | a majority | the same |
+//! | is rebuilt from one replica | that replica, before the others copy it | a majority | the same |
+//! | is on a member with `--force-new-cluster` | that member, before it starts | that member | the same |
+//!
+//! A fixed step is enough only where the state moves on with it. A snapshot stays as it is, so its second
+//! restore would take the same step.
 //!
 //! A cluster that may have forgotten a deleted keyspace takes every name for one that was in use.
 
@@ -34,12 +38,15 @@ const MAX_CLOCK_REVISION: u64 = 1 << 60;
 /// How far a revision rises if the clock is unknown or behind it.
 pub const BLIND_REVISION_STEP: i64 = 1_000_000_000;
 
+/// Returns the revision that belongs to a time, or `None` if it is behind `last` or the clock was never set.
+pub fn revision_by_clock(last: i64, wall_us: u64) -> Option<i64> {
+    let revision = wall_us.saturating_sub(EPOCH_US).min(MAX_CLOCK_REVISION) as i64;
+    (revision > last.max(BLIND_REVISION_STEP)).then_some(revision)
+}
+
 /// Returns the revision at which a keyspace continues if clients may have seen later ones than `last`.
 pub fn revision_after_loss(last: i64, wall_us: u64) -> i64 {
-    match wall_us.saturating_sub(EPOCH_US).min(MAX_CLOCK_REVISION) as i64 {
-        by_clock if by_clock > last.max(BLIND_REVISION_STEP) => by_clock,
-        _ => last.saturating_add(BLIND_REVISION_STEP),
-    }
+    revision_by_clock(last, wall_us).unwrap_or(last.saturating_add(BLIND_REVISION_STEP))
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

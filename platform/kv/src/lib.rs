@@ -78,7 +78,9 @@ pub use quorate_directory::{
     DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement, Rebuild,
     Recovery, TrashChange, Trashed, is_system_group, levels, original_name,
 };
-pub use quorate_directory::{BLIND_REVISION_STEP, Lineage, LineageChange, revision_after_loss};
+pub use quorate_directory::{
+    BLIND_REVISION_STEP, Lineage, LineageChange, revision_after_loss, revision_by_clock,
+};
 pub use quorate_directory::{
     CacheOptions, CacheSpec, MAX_CACHE_SHARDS, MigrationStep, SLOT_COUNT, ShardMap, Sharding, ShardingChange,
     SlotMigration, SlotRange,

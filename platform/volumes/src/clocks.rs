@@ -67,6 +67,11 @@ pub fn is_decided(bases: &Bases, voters: usize) -> bool {
     ascending(bases).windows(majority(voters)).any(agree)
 }
 
+/// Returns the base on which the clocks of a majority of `voters` agree, if there is one.
+pub fn agreed(bases: &Bases, voters: usize) -> Option<i64> {
+    ascending(bases).get(majority(voters) - 1).copied().filter(|_| is_decided(bases, voters))
+}
+
 /// Returns the latest time that the clocks of a majority of the cluster's `voters` voting members have
 /// reached, expressed as a base (see `Bases`). Returns `None` if fewer than a majority of the clocks were
 /// read.
@@ -210,6 +215,18 @@ mod tests {
         assert_eq!(record(&all), [Finding::FarOff { member: 4, ahead_ms: 900_000 }]);
         assert_eq!(record(&all), []);
         assert_eq!(clocks.stamp_ms(now), Some(0));
+    }
+
+    #[test]
+    fn a_wrong_clock_is_outvoted_or_prevents_an_agreement() {
+        let of_three = |bases: &[i64]| agreed(&(1..).zip(bases.iter().copied()).collect(), 3);
+        for wrong in [-900_000, 900_000] {
+            assert_eq!(of_three(&[wrong, 7, 7]), Some(7));
+            assert_eq!(of_three(&[wrong, 7]), None);
+        }
+        assert_eq!(of_three(&[4_000, 7, 7]), Some(7));
+        assert_eq!(of_three(&[7, 7]), Some(7));
+        assert_eq!(of_three(&[7]), None);
     }
 
     #[test]

@@ -211,8 +211,9 @@ pub trait Host: Send + Sync {
     /// negligible probability.
     fn nonce(&self) -> u64;
 
-    /// Takes note of how far this member's clock is ahead of the time that a majority has reached.
-    fn on_clocks_read(&self, _lead_us: u64) {}
+    /// Takes note of how far this member's clock is ahead of the time that a majority has reached. The lead
+    /// is negative if it is behind.
+    fn on_clocks_read(&self, _lead_us: i64) {}
 
     /// Calls `change` on the member's shared state, under a lock. `change` must not call the host.
     fn with_state(&self, change: &mut dyn FnMut(&mut MemberState));

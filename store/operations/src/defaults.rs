@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_admin::trash::DEFAULT_RETENTION_MS;
-use quorate_admin::{confirm_read, propose, users};
+use quorate_admin::{agreed_time_us, confirm_read, propose, users};
 use quorate_api::ApiError;
 use quorate_kv::{
     AuthChange, Command, DirectoryChange, LineageChange, Meta, ROOT, Secret, TrashChange, levels,
     revision_after_loss,
 };
 use quorate_node::Cluster;
-use quorate_node::replica::ticks::wall_us;
 use quorate_node::workers::report_failure;
 use tokio::time::sleep;
 use tonic::Status;
@@ -92,7 +91,7 @@ pub async fn skip_restored_revisions(cluster: &Cluster) -> Result<(), Status> {
     let due = |meta: &Meta| (restored > 0 && meta.compact_revision <= restored).then_some(meta.revision);
     while let Some(revision) = cluster.read_meta(due).flatten() {
         check_releases(cluster).await?;
-        let to = revision_after_loss(revision, wall_us());
+        let to = revision_after_loss(revision, agreed_time_us(cluster).await?);
         propose(cluster, Command::SkipRevisions { below: revision.saturating_add(1), to }).await?;
     }
     Ok(())

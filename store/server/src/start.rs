@@ -24,6 +24,7 @@ mod leaders;
 mod leftovers;
 mod measurement;
 pub mod moved;
+mod one_time_flags;
 mod ports;
 mod private;
 mod protocols;

@@ -1,22 +1,23 @@
-//! How far this member's clock may be ahead. The groups that it leads subtract that before they forget
-//! transactions, because they would otherwise refuse new ones until the other clocks had caught up.
+//! How far this member's clock is ahead; negative if it is behind. Its groups subtract that before they
+//! forget transactions, because they would otherwise refuse new ones until the other clocks had caught up. So
+//! does a keyspace that skips revisions in a recovery.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use quorate_kv::levels;
 
 #[derive(Debug)]
-pub struct ClockLead(AtomicU64);
+pub struct ClockLead(AtomicI64);
 
 /// This member's clock is distrusted entirely until the clocks of a majority have been read.
 impl Default for ClockLead {
     fn default() -> Self {
-        ClockLead(AtomicU64::new(u64::MAX))
+        ClockLead(AtomicI64::new(i64::MAX))
     }
 }
 
 impl ClockLead {
-    pub fn set(&self, lead_us: u64) {
+    pub fn set(&self, lead_us: i64) {
         self.0.store(lead_us, Ordering::Relaxed);
     }
 
@@ -24,6 +25,6 @@ impl ClockLead {
     /// each other's clocks.
     pub fn correct(&self, wall_us: u64, level: u32) -> u64 {
         let lead_us = if level < levels::MAJORITY_CLOCK { 0 } else { self.0.load(Ordering::Relaxed) };
-        wall_us.saturating_sub(lead_us)
+        wall_us.saturating_sub_signed(lead_us)
     }
 }

@@ -288,7 +288,7 @@ impl Host for VolumeHost {
         Now { monotonic_ms: self.cluster.node.now_ms(), wall_us: ticks::wall_us() }
     }
 
-    fn on_clocks_read(&self, lead_us: u64) {
+    fn on_clocks_read(&self, lead_us: i64) {
         self.cluster.node.clock_lead.set(lead_us);
     }
 

@@ -85,6 +85,17 @@ impl Volumes {
         Ok(self.now_ms().saturating_add_signed(base))
     }
 
+    /// Returns a Unix time that may be neither too early nor too late. Each call queries the voting members,
+    /// also in a new cluster whose level has not risen yet.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unavailable`] unless the clocks of a majority agree.
+    pub async fn agreed_ms(&self) -> Result<u64, Error> {
+        let (read, voters) = self.read_clocks(Wait::ForAll).await;
+        let base = clocks::agreed(&read, voters).ok_or(Error::Unavailable)?;
+        Ok(self.now_ms().saturating_add_signed(base))
+    }
+
     pub(super) async fn watch_clocks(self) {
         loop {
             let mut interval_ms = INTERVAL_MS;
@@ -133,7 +144,7 @@ impl Volumes {
             self.log_finding(finding);
         }
         if let Some(time) = self.state(|state| state.clocks.time(ended)) {
-            self.host.on_clocks_read(ended.wall_us.saturating_sub(time.reached_us));
+            self.host.on_clocks_read(ended.wall_us.cast_signed().saturating_sub_unsigned(time.reached_us));
         }
         (read, voters.len())
     }

@@ -76,6 +76,8 @@ async fn a_crash_between_the_state_and_the_log_is_harmless(protocol: &str) {
         cluster.stop(1);
         std::fs::remove_dir_all(&log).expect("removed");
         copy(&old, &log);
+        // A start that crashes so early has not recorded the flag.
+        _ = std::fs::remove_file(cluster.data_dir(1).join("used-force-new-cluster"));
     }
 }
 
@@ -88,6 +90,34 @@ fn the_flag_is_refused_while_a_majority_runs() {
     cluster.member_mut(2).ends_with(1, &["a majority is left", "nothing has changed"]);
     cluster.restart(2);
     assert_eq!(cluster.retry(&[2], &["get", "k"], TIMEOUT), "k\nacknowledged\n");
+}
+
+#[test]
+fn a_forgotten_flag_does_not_force_again() {
+    let mut cluster = Cluster::found(setup(3), 1);
+    cluster.ok(0, &["put", "k", "old"]);
+    cluster.stop(0);
+    cluster.launch_among(0, &[0], &["--force-new-cluster"]);
+    cluster.await_ready(0);
+    cluster.grow(1, 0, &[0, 1]);
+    cluster.retry(&[0], &["member", "add", "m2", "--peer-urls", &cluster.peer_url(2)], TIMEOUT);
+    cluster.launch_with(2, &["--initial-cluster-state=existing"]);
+    cluster.await_ready(2);
+    cluster.stop(0);
+    cluster.retry(&[1], &["put", "k", "acknowledged"], TIMEOUT);
+    (1..3).for_each(|at| cluster.kill(at));
+    // A service manager tries again.
+    for _ in 0..2 {
+        cluster.launch_with(0, &["--force-new-cluster"]);
+        cluster.member_mut(0).ends_with(1, &["the last start had it", "nothing has changed"]);
+        cluster.bury(0);
+    }
+    cluster.start_all();
+    assert_eq!(cluster.retry(&[0], &["get", "k"], TIMEOUT), "k\nacknowledged\n");
+
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.launch_with(0, &["--force-new-cluster"]);
+    cluster.await_ready(0);
 }
 
 #[test]
@@ -119,8 +149,11 @@ fn keyspaces_that_the_member_has_go_on_with_it() {
 
 /// As in etcd, a member without data ignores `--force-new-cluster`, and starts as its other flags say.
 #[test]
-fn a_new_member_ignores_the_flag() {
-    let cluster = Cluster::start(setup(2).flag("--force-new-cluster"));
+fn a_new_member_ignores_the_flag_and_refuses_it_at_its_second_start() {
+    let mut cluster = Cluster::start(setup(2).flag("--force-new-cluster"));
     let members = cluster.ok(0, &["member", "list"]);
     assert_eq!(members.matches("started").count(), 2, "{members}");
+    (0..2).for_each(|at| cluster.kill(at));
+    cluster.launch(0);
+    cluster.member_mut(0).ends_with(1, &["the last start had it"]);
 }

@@ -5,7 +5,7 @@ use quorate_api::proto::quorate::{KeyspaceCreateRequest, KeyspaceLoadRequest};
 use quorate_harness::{Cluster, Setup, TIMEOUT, raw, run_async, wait_until};
 use serde_json::Value;
 
-use crate::common::{ok, program, refused, setup, start};
+use crate::common::{ok, program, program_a_year_ahead, refused, setup, start};
 use crate::released::{folder, program_of};
 
 fn run(cluster: &Cluster, at: usize, line: &str) -> String {
@@ -183,6 +183,84 @@ fn a_keyspace_that_is_ahead_of_the_clock_is_succeeded_beyond_its_revision() {
     for lines in [&["keyspace delete t", "keyspace create t"][..], &["trash restore keyspace/t --replace"]] {
         lines.iter().for_each(|line| _ = run(&cluster, 0, line));
         seen = assert_beyond(&cluster, 0, "t", seen);
+    }
+}
+
+/// Returns three members that have not started yet. The clock of the first is a year ahead.
+fn with_fast_member() -> Option<Cluster> {
+    let mut cluster = Cluster::prepare(setup(3));
+    let ahead = program_a_year_ahead(cluster.home())?;
+    cluster.set_binary(0, &ahead);
+    Some(cluster)
+}
+
+#[test]
+fn a_fast_clock_does_not_make_the_revisions_of_the_next_restore_fall() {
+    let Some(mut cluster) = with_fast_member() else { return };
+    cluster.start_all();
+    let folder = path(&cluster, "backups");
+    for line in ["keyspace create t", &format!("backup {folder}")] {
+        run(&cluster, 1, line);
+    }
+    let mut seen = 1;
+    for at in [0, 1] {
+        for line in ["keyspace delete t", "trash empty --all", &format!("restore {folder} --only=t")] {
+            run(&cluster, at, line);
+        }
+        seen = assert_beyond(&cluster, at, "t", seen);
+    }
+
+    // Of two clocks that differ, either may be the wrong one.
+    run(&cluster, 1, "keyspace delete t");
+    cluster.stop(2);
+    for words in [["keyspace", "create", "t"], ["recover", "m2", "--apply"]] {
+        let is_refused = || {
+            let output = cluster.run(&[0], &words);
+            assert!(!output.status.success(), "{output:?}");
+            String::from_utf8_lossy(&output.stderr).contains("synchronize their clocks")
+        };
+        wait_until!(is_refused(), TIMEOUT, "{words:?} does not name the cause");
+    }
+}
+
+#[test]
+fn a_fast_clock_does_not_decide_the_revision_of_a_restored_snapshot() {
+    let Some(mut cluster) = with_fast_member() else { return };
+    let source = start(1);
+    let file = path(&source, "saved.db");
+    run(&source, 0, &format!("snapshot save {file}"));
+    (0..3).for_each(|at| assert!(cluster.restore(at, file.as_ref(), &[]).status.success()));
+    (0..2).for_each(|at| cluster.launch(at));
+    cluster.member_mut(0).says("synchronize their clocks");
+    cluster.start_all();
+    let seen = assert_beyond(&cluster, 0, "default", 1);
+    run(&source, 0, &format!("keyspace create t --snapshot {file}"));
+    assert_beyond(&source, 0, "t", seen);
+}
+
+#[test]
+fn a_backup_that_is_ahead_of_the_clock_is_restored_only_with_a_bump() {
+    let cluster = start(1);
+    let [folder, file] = ["backups", "saved.db"].map(|name| path(&cluster, name));
+    for line in [
+        &format!("backup {folder}"),
+        &format!("restore {folder} --only=default --as=ahead --bump-revision={}", 1u64 << 52),
+        &format!("backup {folder}"),
+        &format!("snapshot save {file} --keyspace=ahead"),
+    ] {
+        run(&cluster, 0, line);
+    }
+    let offline = Cluster::prepare(setup(1));
+    let restore = ["restore", &folder, "--only=ahead", "--as=first"];
+    for output in [cluster.run(&[0], &restore), offline.restore(0, file.as_ref(), &[])] {
+        assert!(String::from_utf8_lossy(&output.stderr).contains("could be used twice"), "{output:?}");
+        assert!(!output.status.success(), "{output:?}");
+    }
+    assert!(offline.restore(0, file.as_ref(), &["--bump-revision=1000"]).status.success());
+    let mut seen = write(&cluster, 0, "ahead")[1];
+    for (name, bump) in [("first", 1000), ("second", 2000)] {
+        run(&cluster, 0, &format!("restore {folder} --only=ahead --as={name} --bump-revision={bump}"));
+        seen = assert_beyond(&cluster, 0, name, seen);
     }
 }
 

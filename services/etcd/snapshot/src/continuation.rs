@@ -1,6 +1,6 @@
-//! Where a keyspace continues after a snapshot is loaded: see [`revision_after_loss`].
+//! Where a keyspace continues after a snapshot is loaded: see [`revision_by_clock`].
 
-use quorate_kv::{Load, revision_after_loss};
+use quorate_kv::{BLIND_REVISION_STEP, revision_by_clock};
 
 #[derive(Clone, Copy, Debug)]
 pub enum Continuation {
@@ -15,14 +15,14 @@ impl Continuation {
         if keeps_history { Continuation::Kept } else { Continuation::Skipped { least } }
     }
 
-    /// Raises the revision at which a load ends, and marks all earlier ones as compacted. Watchers then read
-    /// again, instead of waiting for revisions that they have seen before.
-    pub fn apply_to(self, mut load: Load, first_revision: i64, wall_us: u64) -> Load {
-        if let (Load::Finish(loaded), Continuation::Skipped { least }) = (&mut load, self) {
-            let asked = loaded.revision.saturating_add(least);
-            loaded.revision = revision_after_loss(loaded.revision.max(first_revision), wall_us).max(asked);
-            loaded.compact_revision = loaded.revision;
+    /// Returns the revision that follows a snapshot at `saved`, if at least `least` are to be skipped.
+    /// Returns `None` if the clock is behind the snapshot and `least` is 0, because each load would then end
+    /// at the same revision.
+    pub fn revision_after(saved: i64, least: i64, wall_us: u64) -> Option<i64> {
+        let asked = saved.saturating_add(least);
+        match revision_by_clock(saved, wall_us) {
+            Some(revision) => Some(revision.max(asked)),
+            None => (least > 0).then_some(asked.saturating_add(BLIND_REVISION_STEP)),
         }
-        load
     }
 }

@@ -19,6 +19,7 @@ use super::error::{StartError, io};
 use super::files_dir;
 use super::force_new;
 use super::groups::{RunningGroup, StartGroup, Threads};
+use super::one_time_flags;
 use super::ports::Ports;
 use super::replica_manager::ReplicaManager;
 use super::running::Node;
@@ -252,9 +253,12 @@ fn open_disks(
     protocol: &'static str,
     found: Bootstrap,
 ) -> Result<(Opened, Folders), StartError> {
+    one_time_flags::check(config)?;
     files_dir::check_before_founding(config, &found)?;
     let opened = open_data(config, services, protocol, found)?;
-    files_dir::open(config, &opened).map(|folder| (opened, folder))
+    let folders = files_dir::open(config, &opened)?;
+    one_time_flags::record(config)?;
+    Ok((opened, folders))
 }
 
 /// Opens the data directory, after applying `--force-new-cluster` if it is set.

@@ -9,6 +9,7 @@
 //! | `spans` | how far the other members' logs have come |
 //! | `founder` | exists if the member has founded a cluster that is large enough for observers |
 //! | `removed` | exists once the member knows that it has been removed from the cluster |
+//! | `used-FLAG` | exists if the last start had a flag that is meant for [one start](super::one_time_flags) |
 //! | `files-label`, `files-label-ID` | copies of the labels that identify the member's folders of blocks |
 //! | `files-index`, `files-index-ID` | the index of the blocks in each of these folders |
 //!
@@ -42,9 +43,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_group::{applied_id, membership};
-use quorate_kv::{GroupKind, Member, Meta, State, Storage, Voting, levels};
+use quorate_kv::{GroupKind, Member, Meta, State, Storage, Voting, levels, revision_by_clock};
 use quorate_protocol::{LogId, Membership, NodeId, Recovered};
-use quorate_snapshot::Revisions;
+use quorate_snapshot::{Protection, Revisions, access, database};
 use quorate_storage::{StorageError, Store};
 use quorate_wal::{RealDisk, Wal};
 use quorate_wire::Roster;
@@ -61,6 +62,7 @@ use quorate_node::identity::{Identity, InitialCluster, InitialMember};
 use quorate_node::known_disks::KnownDisks;
 use quorate_node::peers::registry::PeerAddresses;
 use quorate_node::peers::registry::roster_addresses;
+use quorate_node::replica::ticks::wall_us;
 use quorate_node::replica::{Replica, StateFiles};
 pub use restart::open_unread;
 
@@ -145,6 +147,8 @@ pub struct Snapshot {
     pub revisions: Revisions,
     /// Do not skip, at the first start, the revisions that clients of the snapshot's source may have seen.
     pub keeps_history: bool,
+    /// Accept a snapshot that brings no users along although its keyspace required a login.
+    pub may_open: bool,
 }
 
 /// Creates the data directory of an initial member from a snapshot.
@@ -242,8 +246,17 @@ impl DataDir<'_> {
         self.set_founder(is_large && self.config.max_level >= levels::OBSERVERS)?;
         let mut store = Store::open(&files.directory, &files.options)?;
         let restored = match snapshot {
-            Some(Snapshot { path, skip_hash_check, revisions, keeps_history }) => {
+            Some(Snapshot { path, skip_hash_check, revisions, keeps_history, may_open }) => {
                 let meta = quorate_snapshot::read(path, *skip_hash_check, *revisions, &mut store)?;
+                if !may_open {
+                    access::check_protection(&mut database::open(path, true)?, Protection::Open)?;
+                }
+                if !keeps_history
+                    && revisions.bump == 0
+                    && revision_by_clock(meta.revision, wall_us()).is_none()
+                {
+                    return Err(StartError::ClockBehind { revision: meta.revision });
+                }
                 if *keeps_history { meta } else { meta.marked_as_restored() }
             }
             None => Meta::default(),

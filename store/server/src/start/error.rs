@@ -125,6 +125,18 @@ pub enum StartError {
     /// `--force-new-cluster` is refused, for example because it could discard data that other members have.
     #[error("--force-new-cluster is refused, and nothing has changed: {why}")]
     NotForced { why: String },
+    /// A flag that is meant for one start was also set at the last one.
+    #[error(
+        "--{flag} is refused, and nothing has changed: the last start had it already, and it could now discard data. \
+         Remove it from the configuration. It is accepted again after one start without it"
+    )]
+    FlagUsed { flag: &'static str },
+    /// The clock cannot give a restored snapshot a revision that no client has seen.
+    #[error(
+        "this machine's time is behind the snapshot's revision {revision}, so revisions could be used twice: correct the \
+         clock, or give all members a --bump-revision that leads beyond every revision that clients have seen"
+    )]
+    ClockBehind { revision: i64 },
     /// `--replace-lost-disk` is set, but the disk is not lost.
     #[error(
         "{directory} is in order, so there is no lost disk to replace: start without --replace-lost-disk. (To replace the \

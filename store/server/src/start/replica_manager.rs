@@ -199,7 +199,10 @@ impl ReplicaManager {
         self.start_waiting(&names)?;
         for (id, rebuild) in directory.recovery().rebuilds.iter().filter(|(_, it)| it.member == own) {
             let is_behind = |replica: &Arc<Replica>| replica.view.last_index().0 < rebuild.index;
-            let replica = cluster.first.other(*id).filter(is_behind);
+            // A keyspace takes its new revision from the cluster's time.
+            let is_time_known =
+                || cluster.node.runtime.block_on(quorate_admin::trash::now_ms(&cluster)).is_ok();
+            let replica = cluster.first.other(*id).filter(|replica| is_behind(replica) && is_time_known());
             replica.inspect(|replica| replica.orderer().rebuild(Index(rebuild.index)));
         }
         let failed = quarantine_failed(&cluster, &self.groups);

@@ -78,6 +78,32 @@ fn a_missing_folder_stops_the_start_and_is_not_created() {
 }
 
 #[test]
+fn a_forgotten_flag_does_not_decide_about_the_next_failure() {
+    let (mut store, _) = filled(1);
+    let (folder, away) = (folder(&store, 0), store.cluster.home().join("away"));
+    let assert_flag_is_refused = |store: &mut Store, flag: &str| {
+        launch(store, 0, 0, &[flag]);
+        store.cluster.member_mut(0).ends_with(1, &[flag, "the last start had it"]);
+    };
+    store.cluster.kill(0);
+    fs::rename(&folder, &away).expect("moved");
+    restart(&mut store, 0, &[REPLACE]);
+    store.fill(BUCKET, &small_blobs("later", 1));
+    store.cluster.kill(0);
+    fs::remove_dir_all(&folder).expect("removed");
+    assert_flag_is_refused(&mut store, REPLACE);
+
+    fs::rename(&away, &folder).expect("moved");
+    restart(&mut store, 0, &[ADOPT]);
+    store.cluster.kill(0);
+    fs::remove_file(folder.join("label")).expect("removed");
+    assert_flag_is_refused(&mut store, ADOPT);
+    // Even a start that fails allows the flag again.
+    assert_refused(&mut store, 0, 0, &[ADOPT]);
+    restart(&mut store, 0, &[ADOPT]);
+}
+
+#[test]
 fn old_blocks_beside_a_new_or_restored_data_directory_stop_the_start() {
     let (mut store, objects) = filled(1);
     let (data, home) = (store.cluster.data_dir(0), store.cluster.home().to_owned());

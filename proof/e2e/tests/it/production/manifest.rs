@@ -2,8 +2,7 @@
 
 use std::process::Command;
 
-use quorate_harness::dial::Dialer;
-use quorate_harness::{TIMEOUT, process};
+use quorate_harness::process;
 use quorate_tls::KeyPair;
 use quorate_tls::issue::Authority;
 use serde_json::json;
@@ -82,8 +81,10 @@ fn the_stateful_set_forms_a_closed_cluster_that_the_cron_job_saves() {
     });
     pods.machines[0].await_voters(3);
     for machine in &pods.machines {
-        let dialer = Dialer { address: (machine.address, 2381).into(), tls: None, timeout: TIMEOUT };
-        for probe in ["readinessProbe", "livenessProbe"] {
+        let metrics = std::net::TcpStream::connect((machine.address, 2381));
+        assert!(metrics.is_err(), "many network plugins enforce no policy, so the port must be closed");
+        let dialer = machine.port(CLIENT_PORT).dialer();
+        for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
             let path = container[probe]["httpGet"]["path"].as_str().expect("a path");
             retry(|| {
                 dialer
@@ -104,7 +105,7 @@ fn the_stateful_set_forms_a_closed_cluster_that_the_cron_job_saves() {
         let secret = step["envFrom"].as_vec().map(|_| ("ETCDCTL_USER", "root:secret"));
         succeed(pods.command(1, step).envs(secret))
     }));
-    assert!(printed.contains("Verified 1 run") && printed.contains("1 kept"), "{printed}");
+    assert!(printed.contains("1 kept"), "{printed}");
 }
 
 #[test]

@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
+use quorate_admin::agreed_time_us;
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_kv::{Command, Load, Principal, ROOT, Revision, Secret, levels};
-use quorate_node::replica::ticks::wall_us;
 use quorate_snapshot::{Continuation, SnapshotError};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Sender};
@@ -61,6 +61,8 @@ struct Loading {
     answers: Sender<Result<pb::KeyspaceLoadResponse, Status>>,
     records: u64,
     revisions: Continuation,
+    /// True if the keyspace may admit more clients than the saved one did.
+    may_open: bool,
 }
 
 /// Returns a load command without records. Applying it discards the data of any unfinished load.
@@ -80,8 +82,9 @@ pub async fn begin(
     caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;
     let first = caller.patiently(parts.message()).await??.unwrap_or_default();
     let revisions = Continuation::new(first.keep_history, 0);
+    let may_open = first.accept_open_target;
     let parts = futures_util::stream::iter([Ok(first)]).chain(parts).map_ok(|part| part.blob).boxed();
-    Ok(spawn(caller.as_node(), principal, parts, IfWritten::Refuse, revisions))
+    Ok(spawn(caller.as_node(), principal, parts, IfWritten::Refuse, revisions, may_open))
 }
 
 pub fn spawn(
@@ -90,9 +93,11 @@ pub fn spawn(
     parts: Parts,
     if_written: IfWritten,
     revisions: Continuation,
+    may_open: bool,
 ) -> LoadStream {
     let (answers, stream) = mpsc::channel(MAX_UNREAD);
-    let mut loading = Loading { group: Arc::clone(group), principal, answers, records: 0, revisions };
+    let mut loading =
+        Loading { group: Arc::clone(group), principal, answers, records: 0, revisions, may_open };
     tokio::spawn(async move {
         let permit = RECEIVING.acquire().await;
         let working = std::thread::Builder::new().name("load".to_owned()).spawn(move || {
@@ -138,8 +143,9 @@ impl Loading {
         }
         let file = self.receive(parts)?;
         let mut refused = None;
-        let loaded = quorate_snapshot::commands(file, Path::new("what was sent"), &mut |load| {
-            self.load(self.revisions.apply_to(load, first_revision, wall_us())).map_err(|error| {
+        let target = (!self.may_open).then(|| self.group.protection());
+        let loaded = quorate_snapshot::commands(file, Path::new("what was sent"), target, &mut |load| {
+            self.skip_revisions(load, first_revision).and_then(|load| self.load(load)).map_err(|error| {
                 refused = Some(error);
                 SnapshotError::Refused
             })
@@ -188,6 +194,18 @@ impl Loading {
                 () = self.group.replica.shutdown.draining() => Err(ApiError::Stopped.into()),
             }
         })
+    }
+
+    /// Raises the revision at which a load ends, and marks all earlier ones as compacted. Watchers then read
+    /// again, instead of waiting for revisions that they have seen before.
+    fn skip_revisions(&self, mut load: Load, first_revision: i64) -> Result<Load, ApiError> {
+        if let (Load::Finish(loaded), Continuation::Skipped { least }) = (&mut load, self.revisions) {
+            let time_us = self.group.node.runtime.block_on(agreed_time_us(&self.group.cluster))?;
+            let revision = Continuation::revision_after(loaded.revision, least, time_us);
+            loaded.revision = revision.ok_or(ApiError::ClockBehind)?.max(first_revision.saturating_add(1));
+            loaded.compact_revision = loaded.revision;
+        }
+        Ok(load)
     }
 
     fn load(&mut self, mut load: Load) -> Result<(), ApiError> {

@@ -195,6 +195,10 @@ impl pb::operations_server::Operations for Service {
         if lost.iter().any(|id| members.get(*id).is_none() && !members.is_removed(*id)) {
             return Err(ApiError::MemberNotFound.into());
         }
+        if apply && cluster.plan_recovery(&lost).await.is_ok() {
+            // Keyspaces take their new revisions from the time.
+            quorate_admin::agreed_time_us(cluster).await?;
+        }
         let plan = if apply { cluster.recover(&lost).await } else { cluster.plan_recovery(&lost).await };
         let plan = plan.map_err(|error| match error {
             NotRecovered::Refused(error) => ApiError::from(error).into(),

@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use quorate_admin::agreed_time_us;
 use quorate_admin::trash::await_default;
 use quorate_api::ApiError;
 use quorate_kv::{
     BLIND_REVISION_STEP, Command, DirectoryChange, LineageChange, levels, original_name, revision_after_loss,
+    revision_by_clock,
 };
 use quorate_node::replica::apply::KindHost;
-use quorate_node::replica::ticks::wall_us;
 use quorate_protocol::NodeId;
 use quorate_wire::{PeerRequest, PeerResponse};
 use tonic::Status;
@@ -39,7 +40,7 @@ impl Caller<'_> {
         }
         // A first group that has skipped revisions was restored or recovered, and may lack whole keyspaces.
         if directory.lineage().has_predecessor(name) || self.revision() >= BLIND_REVISION_STEP {
-            let revision = if keeps_history { 1 } else { self.revision_after(name).await };
+            let revision = if keeps_history { 1 } else { self.revision_after(name).await? };
             let predecessor = directory.lineage().last_deleted(name);
             let change = LineageChange::NextRevision { name: name.into(), revision, predecessor };
             self.propose(&Command::Keyspace(DirectoryChange::Lineage(change))).await?.outcome?;
@@ -57,7 +58,7 @@ impl Caller<'_> {
         if cluster.node.level.get() < levels::LINEAGE || !directory.has_successor(name, id) {
             return Ok(());
         }
-        let to = self.revision_after(name).await;
+        let to = self.revision_after(name).await?;
         let deadline = Instant::now() + SKIP_TIMEOUT;
         while Instant::now() < deadline {
             if self.highest_revision(&[id], PeerRequest::SkipRevisions { to }).await >= to {
@@ -68,13 +69,17 @@ impl Caller<'_> {
         Err(Status::unavailable("quorate: the keyspace has no majority, so it stays in the trash"))
     }
 
-    /// Returns a revision beyond those of all keyspaces that have or had this name. They can be ahead of this
-    /// member's clock, which must be enough only for those that are gone or do not answer.
-    async fn revision_after(&self, name: &str) -> i64 {
+    /// Returns a revision beyond those of all keyspaces that have or had this name. They can be ahead of the
+    /// cluster's time, which must be enough only for those that are gone or do not answer.
+    async fn revision_after(&self, name: &str) -> Result<i64, ApiError> {
         let directory = self.as_node().cluster.directory();
         let namesakes = directory.iter().filter(|(full_name, _)| original_name(full_name) == name);
         let ids = Vec::from_iter(namesakes.map(|(_, entry)| entry.id));
-        revision_after_loss(self.highest_revision(&ids, PeerRequest::Keyspace).await, wall_us())
+        let highest = self.highest_revision(&ids, PeerRequest::Keyspace).await;
+        let time_us = agreed_time_us(&self.as_node().cluster).await?;
+        // A clock that was never set says nothing about the keyspaces that are gone.
+        revision_by_clock(0, time_us).ok_or(ApiError::ClockBehind)?;
+        Ok(revision_after_loss(highest, time_us))
     }
 
     /// Sends a request to all replicas of these keyspaces, and returns the highest revision in their answers.

@@ -77,6 +77,27 @@ fn damage_is_found_and_costs_only_the_objects_that_it_touches() {
 }
 
 #[test]
+fn a_run_replaces_a_damaged_blob_and_a_prune_does_not_rely_on_one() {
+    let store = single();
+    let (folder, _) = back_up(&store.cluster);
+    let dir = text(&folder);
+    store.fill(BUCKET, &[("large".into(), 2 * BLOCK_BYTES)].into());
+    back_up(&store.cluster);
+    let (large, _) =
+        files_in(&folder.join("blobs")).into_iter().max_by_key(|(_, size)| *size).expect("a file");
+    flip_a_bit(&large);
+    let output = store.cluster.run(&[0], &["backup", dir]);
+    ok(&["backup", "verify", dir]);
+    assert!(output.status.success() && said(&output).contains("is damaged: copying it again"), "{output:?}");
+
+    flip_a_bit(&large);
+    assert!(refused(&["backup", "prune", dir, "--keep=1"], 1).contains("nothing is deleted"));
+    assert_eq!(states(&folder).len(), 3);
+    flip_a_bit(&large);
+    assert!(ok(&["backup", "prune", dir, "--keep=1"]).starts_with("Deleted 2 runs"));
+}
+
+#[test]
 fn nothing_that_is_there_is_overwritten() {
     let store = single();
     let cluster = &store.cluster;

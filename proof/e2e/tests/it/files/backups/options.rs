@@ -194,6 +194,14 @@ mod long {
         let (_, name) = blobs[0].split_once("/blobs/").expect("a blob");
         other.cluster.s3(0).put(BUCKET, &format!("{PREFIX}/blobs/{name}"), b"").expect("stored");
         assert_refused(&mut remote(store, other, "backup verify --run=latest"), "is damaged");
+
+        let s3 = &mut other.cluster.s3(0);
+        let (_, name) = blobs[1].split_once("/blobs/").expect("a blob");
+        let key = format!("{PREFIX}/blobs/{name}");
+        let size = s3.get(BUCKET, &key).expect("an answer").expect("the blob").body.len();
+        s3.put(BUCKET, &key, &vec![0; size]).expect("stored");
+        succeeds(remote(store, other, "backup"));
+        succeeds(remote(store, other, "backup verify"));
     }
 
     #[test]
