@@ -177,7 +177,7 @@ def check_move(source: Source, target: Quorate) -> Iterator[str]:
     produce = ["kcat", "-b", target.brokers, "-P", "-t", "trimmed"]
     refused = subprocess.run(produce, input=b"early", capture_output=True, check=False)
     require(b"Policy violation" in refused.stderr, f"a producer is not refused: {refused}")
-    run([*follow, "--switch", "--quiet-seconds=2"])
+    run([*follow, "--switch", "--moved=g", "--quiet-seconds=2"])
     require(follower.poll() is None, "the follower has ended")
     for topic, isolation in itertools.product(TOPICS, ["read_committed", "read_uncommitted"]):
         # Kafka may have compacted more of the repeated keys since.

@@ -173,9 +173,7 @@ impl ShardHost for Process {
 
     fn execute(&self, shard: u32, mut command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
         Box::pin(async move {
-            if self.sim.has(Plant::FencedBlobListed)
-                && matches!(command, Command::Sweep { .. } | Command::SweepExtended { .. })
-            {
+            if self.sim.has(Plant::FencedBlobListed) && matches!(command, Command::Sweep { .. }) {
                 self.sim.world().topics.shards.entry(shard).or_default().hidden_sweeps += 1;
                 return Ok(Outcome::Done);
             }

@@ -46,6 +46,11 @@ pub(super) struct Follow {
     /// For --switch: how long the source's topics and positions must not have changed
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     quiet_seconds: u32,
+    /// A group that has moved here already, or a prefix such as 'shop.*'. It keeps the positions that it has
+    /// committed here. --once and --switch fail if those of any other group differ from the source's. Can be
+    /// repeated
+    #[arg(long, value_name = "GROUP")]
+    moved: Vec<String>,
     /// Go on if the source has deleted records or tombstones before they were copied
     #[arg(long)]
     accept_loss: bool,
@@ -103,7 +108,12 @@ impl Follow {
 
     async fn follow(&self, context: &Context) -> Result<(), ClientError> {
         let mode = self.mode();
-        let options = Options { patterns: self.topics.clone(), mode, accepts_loss: self.accept_loss };
+        let options = Options {
+            patterns: self.topics.clone(),
+            mode,
+            accepts_loss: self.accept_loss,
+            moved_groups: self.moved.clone(),
+        };
         let follower = Follower::new(context.client.clone(), &self.from, self.security()?, options);
         let mut follower = follower.map_err(|it| error(&it))?;
         let clock = Instant::now();
@@ -191,9 +201,13 @@ fn show(context: &Context, report: &Report, is_switched: bool) -> Result<(), Cli
     let (rows, topics): (Vec<_>, Vec<_>) = topics.unzip();
     let mut text = context.output.rows(&["TOPIC", "PARTITIONS", "LAG"], &rows, with_commas);
     let groups = report.groups.iter().map(|(name, it)| {
-        let positions = if it.is_local { "committed here" } else { "copied" };
+        let positions = match (it.is_kept, it.is_local) {
+            (true, _) => "moved, not copied",
+            (_, true) => "committed here",
+            _ => "copied",
+        };
         let row = vec![escaped(name), positions.into(), it.lag.to_string()];
-        (row, json!({ "name": name, "is_local": it.is_local, "lag": it.lag }))
+        (row, json!({ "name": name, "is_local": it.is_local, "is_kept": it.is_kept, "lag": it.lag }))
     });
     let (rows, groups): (Vec<_>, Vec<_>) = groups.unzip();
     if !rows.is_empty() {

@@ -88,6 +88,10 @@ impl ShardHost for MemberHost {
         Box::pin(async move { self.coordinate_within_shares(self.shard(shard)?, request).await })
     }
 
+    fn applied_level(&self) -> u32 {
+        self.cluster.upgrade().and_then(|cluster| cluster.read_meta(|meta| meta.level)).unwrap_or(u32::MAX)
+    }
+
     fn leader(&self, shard: u32) -> Result<Option<u64>, Error> {
         Ok(self.shard(shard)?.replica().leadership.leader())
     }

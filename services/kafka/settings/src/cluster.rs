@@ -13,6 +13,10 @@ use super::Values::{self, Boolean, Int, ListOf, Long, OneOf};
 use super::{Edit, Setting, setting, true_value};
 use crate::{MAX_MEMBERS, MAX_OFFSET_METADATA_BYTES, MAX_PARTITIONS};
 
+/// Unless this setting is set, offsets never expire. Its default says so with the highest value that Kafka's
+/// tools can parse. Below level 8, they expire after seven days instead.
+pub const OFFSET_RETENTION: &str = "offsets.retention.minutes";
+
 /// The settings that give topics no default, or that differ from the topic's in unit or default. An empty
 /// default stands for Kafka's null.
 const OWN: &[Setting] = &[
@@ -43,7 +47,7 @@ const OWN: &[Setting] = &[
     setting("log.roll.ms", "", Long(1)),
     setting("num.partitions", "1", Int(1)),
     setting("offset.metadata.max.bytes", "4096", Int(0)),
-    setting("offsets.retention.minutes", "10080", Int(1)),
+    setting(OFFSET_RETENTION, "2147483647", Int(1)),
     setting("producer.id.expiration.ms", "86400000", Int(1)),
     setting("transaction.max.timeout.ms", "900000", Int(1)),
     setting("transactional.id.expiration.ms", "604800000", Int(1)),
@@ -142,8 +146,9 @@ impl ClusterSettings {
         self.number("num.partitions") as u32
     }
 
-    pub fn offset_expiry_ms(&self) -> u64 {
-        self.number("offsets.retention.minutes").saturating_mul(60_000)
+    /// Returns [`OFFSET_RETENTION`] if it is set.
+    pub fn offset_expiry_ms(&self) -> Option<u64> {
+        self.is_set(OFFSET_RETENTION).then(|| self.number(OFFSET_RETENTION).saturating_mul(60_000))
     }
 
     /// Returns the next version. If `is_replacing`, the settings without an edit return to their defaults.

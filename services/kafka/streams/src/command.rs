@@ -1,6 +1,6 @@
 //! The commands in the log of a shard or of the catalog, and their outcomes.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -189,8 +189,6 @@ pub enum Command {
     Upgrade { may_replace: bool },
     /// Moves what an application owns in the shard into or out of the trash.
     MoveOwned(OwnerMove),
-    /// Like `Sweep`. A consumer group with offsets in these topics is kept so many milliseconds longer.
-    SweepExtended { now_ms: u64, extensions: BTreeMap<TopicId, u64> },
     /// Like `DeleteGroup`. If the group has offsets outside these topics, nothing changes, and the outcome is
     /// [`Outcome::Each`] with one error.
     DeleteGroupWithin { name: String, topics: BTreeSet<TopicId> },
@@ -264,8 +262,9 @@ impl Command {
             }
             Command::SetLimits(_) => level >= LIMITS_LEVEL,
             Command::Trash(_) | Command::Fence(_) | Command::CatalogWithQuotas(_) => level >= TRASH_LEVEL,
-            Command::Upgrade { .. } | Command::MoveOwned(_) => level >= SHARD_LOSSES,
-            Command::SweepExtended { .. } | Command::DeleteGroupWithin { .. } => level >= SHARD_LOSSES,
+            Command::Upgrade { .. } | Command::MoveOwned(_) | Command::DeleteGroupWithin { .. } => {
+                level >= SHARD_LOSSES
+            }
             _ => true,
         }
     }
@@ -280,7 +279,6 @@ impl Command {
             Command::Catalog(_)
             | Command::NewProducer
             | Command::Sweep { .. }
-            | Command::SweepExtended { .. }
             | Command::ExpireOffsets { .. }
             | Command::FinishImports(_) => true,
             Command::Transact { .. } | Command::Mark(_) | Command::Compacted { .. } => true,
@@ -359,8 +357,7 @@ layout!(enum Command "shard: unknown command" {
     93 => ReplaceCounted { replacement, records },
     100 => Upgrade { may_replace },
     101 => MoveOwned(step),
-    102 => SweepExtended { now_ms, extensions },
-    103 => DeleteGroupWithin { name, topics },
+    102 => DeleteGroupWithin { name, topics },
 });
 layout!(struct OwnerMove { id, name, generation, disposal });
 layout!(enum Disposal "shard: unknown disposal" { 1 => Restore, 2 => Trash, 3 => Purge });

@@ -73,6 +73,12 @@ pub trait ShardHost: Send + Sync {
         0
     }
 
+    /// Returns the level in the state that holds this member's directory. The member's own
+    /// [level](quorate_volumes::Host::level) follows once its log has recorded it. By default it never lags.
+    fn applied_level(&self) -> u32 {
+        0
+    }
+
     /// Returns the cluster's applications, as far as this member knows them.
     fn applications(&self) -> Arc<Applications> {
         Arc::default()

@@ -24,7 +24,7 @@ pub const PRODUCER_EXPIRY_MS: u64 = DAY_MS;
 /// Below level 8, the time for which a crowded topic remembers a producer.
 pub const EARLY_PRODUCER_EXPIRY_MS: u64 = DAY_MS / 24;
 
-/// The default of `offsets.retention.minutes`.
+/// Below level 8, the default of `offsets.retention.minutes`.
 pub const OFFSET_EXPIRY_MS: u64 = 7 * DAY_MS;
 
 /// The default of [`Limit::Groups`].

@@ -43,6 +43,9 @@ pub struct Options {
     pub patterns: Vec<String>,
     pub mode: Mode,
     pub accepts_loss: bool,
+    /// The consumer groups that have moved here, as patterns like those of topics. Unless the mode is
+    /// `Continuous`, any other group fails if it has committed another position here than in the source.
+    pub moved_groups: Vec<String>,
 }
 
 pub struct Follower {

@@ -35,8 +35,10 @@ pub struct TopicLag {
 pub struct GroupLag {
     /// The offsets by which the group's positions here are behind those in the source.
     pub lag: u64,
-    /// The group consumes here, so some of its positions are not copied.
+    /// The group consumes here, so some of its positions are not replaced.
     pub is_local: bool,
+    /// One of these positions differs from that in the source.
+    pub is_kept: bool,
     /// A position is to be lowered in the next round.
     pub is_pending: bool,
 }

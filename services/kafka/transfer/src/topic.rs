@@ -32,11 +32,15 @@ const OF_TOPIC: i8 = 1;
 pub(crate) const NEEDS_IDS: &str = "the source does not serve topics by their ids, so a topic that is created \
     again could be taken for the old one: upgrade the source to Kafka 3.1 or later";
 
+/// Returns true if a pattern is the name, or a prefix of it followed by `*`.
+pub(crate) fn is_named(patterns: &[String], name: &str) -> bool {
+    patterns.iter().any(|it| it.strip_suffix('*').map_or(it == name, |prefix| name.starts_with(prefix)))
+}
+
 /// Returns true if a pattern is the name, or a prefix of it followed by `*`. No patterns select all topics
 /// but those that begin with `__`, which by convention belong to the brokers.
 pub fn is_selected(patterns: &[String], name: &str) -> bool {
-    let matches = |it: &String| it.strip_suffix('*').map_or(it == name, |prefix| name.starts_with(prefix));
-    if patterns.is_empty() { !name.starts_with("__") } else { patterns.iter().any(matches) }
+    if patterns.is_empty() { !name.starts_with("__") } else { is_named(patterns, name) }
 }
 
 /// Returns the text by which a topic remembers its source.

@@ -52,7 +52,7 @@ fn a_topic_moves_with_its_offsets_settings_and_positions() {
     producer.send(&mut there, &["d"]);
     ok(source, 0, "topic set t --partitions 2");
     there.producer("t", 1).send(&mut there, &["e"]);
-    ok(target, 0, &follow(source, "--switch --quiet-seconds 1"));
+    ok(target, 0, &follow(source, "--switch --quiet-seconds 1 --moved moved"));
     assert_eq!(["moved", "rewound"].map(|group| here.committed(group, "t", 0)), [3, 1]);
     assert_eq!(here.values("t", 1), ["e"]);
     assert_eq!(here.produce("t", 0, batch(&["f"], 0, None)), Ok(4));
@@ -60,6 +60,31 @@ fn a_topic_moves_with_its_offsets_settings_and_positions() {
     assert_refused(target, 0, &follow(source, "--once"), "records from offset 4 on");
     assert_eq!(change(&mut here), [Code::NONE; 2]);
     assert!(!said(target, 0, "status").contains("follow another cluster"));
+}
+
+#[test]
+fn a_position_that_is_not_copied_fails_the_command_unless_its_group_has_moved() {
+    let [source, target] = &[start(1), start(1)];
+    let [mut there, mut here] = [source, target].map(|cluster| client(cluster, &[0]));
+    there.create_topic("t", 1, &[]);
+    there.producer("t", 0).send(&mut there, &["a", "b", "c"]);
+    assert_eq!(there.commit("shop", "t", 0, 2), Code::NONE);
+    let once = &follow(source, "--once");
+    ok(target, 0, once);
+    for offset in [1, 3] {
+        assert_eq!(here.commit("shop", "t", 0, offset), Code::NONE);
+        assert_refused(target, 0, once, "group shop: it has committed other positions");
+    }
+    assert_refused(target, 0, &follow(source, "--switch --quiet-seconds 1 --moved other"), "group shop");
+    assert_refused(target, 0, "topic write t early", "follows another cluster");
+    assert!(ok(target, 0, &format!("{once} --moved sh*")).contains("moved, not copied"));
+    assert_eq!(here.committed("shop", "t", 0), 3);
+
+    ok(target, 0, "topic groups --delete shop");
+    ok(target, 0, once);
+    assert_eq!(here.committed("shop", "t", 0), 2);
+    assert_eq!(here.commit("shop", "t", 0, 2), Code::NONE);
+    assert!(ok(target, 0, once).contains("committed here"));
 }
 
 /// Returns the port of a proxy that makes a broker look older: it has the call `key` up to `max_version`.

@@ -57,6 +57,16 @@ fn first_use(kafka: &mut Client, name: &str) -> (Code, usize) {
 }
 
 #[test]
+fn the_retention_of_offsets_is_shown_as_it_holds() {
+    const NAME: &str = "offsets.retention.minutes";
+    let cluster = start();
+    let kafka = &mut client(&cluster, &[0]);
+    assert_eq!(describe(kafka, BROKER, "0", NAME), format!("{}/5 {NAME}/5", i32::MAX));
+    set(kafka, &format!("{NAME}=10080"));
+    assert_eq!(describe(kafka, BROKER, "0", NAME), format!("10080/3 {NAME}/3 {NAME}/5"));
+}
+
+#[test]
 fn the_settings_of_the_cluster_hold() {
     let cluster = start();
     let kafka = &mut client(&cluster, &[0]);

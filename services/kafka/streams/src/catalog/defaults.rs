@@ -4,7 +4,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::Catalog;
-use crate::limits::OFFSET_EXPIRY_MS;
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
 use crate::topic::TopicId;
@@ -13,16 +12,6 @@ impl Catalog {
     /// Returns the settings of a topic that has none of its own.
     pub fn topic_defaults(&self) -> Settings {
         self.defaults.clone()
-    }
-
-    /// Returns by how much a topic's unused offsets outlast `offsets.retention.minutes`, in milliseconds.
-    /// Unless that is set, they are kept as long as the topic keeps records. `u64::MAX` means for ever.
-    pub(crate) fn offset_extension_ms(&self, id: TopicId) -> u64 {
-        let is_default = !self.settings.is_set("offsets.retention.minutes");
-        let Some(topic) = self.by_id(id).filter(|_| is_default) else { return 0 };
-        let limit_ms = topic.settings.retention_ms();
-        let limit_ms = limit_ms.filter(|_| !topic.settings.is_compacted() && !self.is_followed(id));
-        limit_ms.map_or(u64::MAX, |ms| ms.saturating_sub(OFFSET_EXPIRY_MS))
     }
 
     /// Replaces the cluster's settings, and returns the topics that must be saved.

@@ -169,6 +169,9 @@ impl Streams {
                 self.host.query(shard, query, is_linearizable).await.map(Response::Answer)
             }
             Request::Execute { shard, command } => {
+                if matches!(command, Command::Sweep { .. } | Command::ExpireOffsets { .. }) {
+                    self.confirm_level().await?;
+                }
                 self.date_loss(shard).await?;
                 if let Command::Append(appends) = &command {
                     self.pace(appends).await;

@@ -1,11 +1,9 @@
 //! Reads and changes the [cluster's settings](crate::settings::cluster). The catalog's values count. Each
 //! shard has a copy, which a sweep brings up to date before anything expires by it.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use super::routing::Shard;
 use super::{Streams, join_all};
@@ -105,19 +103,12 @@ impl Shard {
     }
 
     pub(super) async fn expire_unsubscribed(&self, catalog: Arc<Catalog>, now_ms: u64) -> Result<(), Error> {
-        let query = Query::Unsubscribed { catalog: Arc::clone(&catalog), now_ms };
         if self.streams.volumes.host().level() >= SETTINGS_LEVEL
-            && let Ok(Answer::Unsubscribed(all)) = self.streams.host.query_local(self.id, &query)
+            && let Ok(Answer::Unsubscribed(unsubscribed)) =
+                self.streams.host.query_local(self.id, &Query::Unsubscribed { catalog, now_ms })
+            && !unsubscribed.is_empty()
         {
-            // A command with an earlier time keeps offsets that much longer.
-            let mut by_time: BTreeMap<u64, Vec<_>> = BTreeMap::new();
-            for item in all {
-                let earlier_ms = now_ms.saturating_sub(catalog.offset_extension_ms(item.topic));
-                by_time.entry(earlier_ms).or_default().push(item);
-            }
-            for (now_ms, unsubscribed) in by_time {
-                self.execute(Command::ExpireOffsets { now_ms, unsubscribed }).await?;
-            }
+            self.execute(Command::ExpireOffsets { now_ms, unsubscribed }).await?;
         }
         Ok(())
     }

@@ -15,6 +15,16 @@ impl Streams {
         self.volumes.host().level() >= SHARD_LOSSES
     }
 
+    /// Fails if the cluster has reached level 8 and this member is not there yet. Its commands would then
+    /// expire offsets in a shard that still follows the earlier rules.
+    pub(super) async fn confirm_level(&self) -> Result<(), Error> {
+        if self.dates_losses() {
+            return Ok(());
+        }
+        self.volumes.host().confirm_directory().await.map_err(|_| Error::Unavailable)?;
+        if self.host.applied_level() < SHARD_LOSSES { Ok(()) } else { Err(Error::Unavailable) }
+    }
+
     /// Executes [`Command::Upgrade`] in a group with a local replica, if it needs that. The catalog never
     /// does.
     pub(super) async fn date_loss(&self, id: u32) -> Result<(), Error> {

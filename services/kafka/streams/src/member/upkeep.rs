@@ -6,11 +6,10 @@ use quorate_volumes::Severity;
 
 use super::routing::Shard;
 use super::{Streams, join_all};
-use crate::catalog::Catalog;
 use crate::command::Command;
 use crate::error::Error;
 use crate::query::{Answer, Query, Retention};
-use crate::topic::{CATALOG, SHARDS, Topic};
+use crate::topic::{CATALOG, Topic};
 
 /// How many times per sweep interval a member checks which shards it leads, and whether their sweep is due.
 const CHECKS_PER_INTERVAL: u64 = 10;
@@ -80,25 +79,12 @@ impl Shard {
         }
         self.copy_limits().await?;
         self.copy_settings(&catalog.settings).await?;
-        self.execute(self.sweep_command(&catalog, now_ms)).await?;
+        self.execute(Command::Sweep { now_ms }).await?;
         self.expire_unsubscribed(catalog, now_ms).await?;
         // Ignore the error: if the shard that coordinates a transaction does not answer, that shard's own
         // sweep reports it.
         _ = self.end_orphans().await;
         Ok(())
-    }
-
-    /// A shard has no catalog, so the command names the topics whose offsets are kept longer. A topic that is
-    /// newer than `catalog` is also newer than `now_ms`, so none of its offsets is old enough to expire.
-    fn sweep_command(&self, catalog: &Catalog, now_ms: u64) -> Command {
-        let all = catalog.topics().map(|topic| (topic.id, catalog.offset_extension_ms(topic.id)));
-        let extensions = BTreeMap::from_iter(all.filter(|(_, ms)| *ms > 0));
-        // An added shard has no consumer groups.
-        let is_added = self.streams.number_of(self.id).is_ok_and(|number| number >= SHARDS);
-        if extensions.is_empty() || is_added || !self.streams.dates_losses() {
-            return Command::Sweep { now_ms };
-        }
-        Command::SweepExtended { now_ms, extensions }
     }
 }
 

@@ -4,7 +4,6 @@
 //! trim, which imports and copies include; the replacement of segments by a compaction; and the closing of a
 //! deleted topic.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -54,8 +53,7 @@ impl<S: Storage> ShardState<S> {
             Command::Append(all) => outcome = self.append_all(&all, time_ms, is_recent, writes),
             Command::Offload(all) => outcome = each(&all, |it| self.offload(it, writes)),
             Command::Trim(all) => outcome = self.trim_all(&all, writes),
-            Command::Sweep { now_ms } => self.sweep(now_ms, &BTreeMap::new(), time_ms, writes),
-            Command::SweepExtended { now_ms, extensions } => self.sweep(now_ms, &extensions, time_ms, writes),
+            Command::Sweep { now_ms } => self.sweep(now_ms, time_ms, writes),
             Command::CloseTopics(topics) => self.close(&topics, writes),
             Command::Catalog(all) => outcome = each(all, |it| self.change(it, None, time_ms, writes)),
             Command::CatalogWithQuotas(all) => {
@@ -262,10 +260,10 @@ impl<S: Storage> ShardState<S> {
         self.replace_blobs(&Vec::from_iter(removed.iter().map(|segment| segment.blob.id)), None);
     }
 
-    fn sweep(&mut self, now_ms: u64, extensions: &BTreeMap<TopicId, u64>, time_ms: u64, writes: &mut Writes) {
+    fn sweep(&mut self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
         self.counters.epoch = self.counters.epoch.saturating_add(1);
         self.expire_producers(now_ms, writes);
-        self.expire_groups(now_ms, extensions, time_ms, writes);
+        self.expire_groups(now_ms, time_ms, writes);
         self.expire_transactions(now_ms, writes);
         self.expire_ended(now_ms, writes);
     }

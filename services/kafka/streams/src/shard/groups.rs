@@ -1,6 +1,6 @@
 //! The stored part of consumer groups: their members, assignments and committed offsets.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -124,32 +124,22 @@ impl<S: Storage> ShardState<S> {
     }
 
     /// Deletes the consumer groups without members that have been idle for too long, or that have no offsets.
-    /// A group stays while it has an offset of a topic in the trash, and for the longest of the `extensions`
-    /// of its topics.
+    /// A group stays while it has an offset of a topic in the trash.
     ///
     /// `now_ms` is a time that a majority of the cluster's clocks has reached. It is far too early if that
     /// majority includes a slow clock. An early time is safe for deciding that a group has expired, but not
     /// for starting an idle period. So that period starts no earlier than `time_ms`, when the sweep was
     /// proposed.
-    pub(super) fn expire_groups(
-        &self,
-        now_ms: u64,
-        extensions: &BTreeMap<TopicId, u64>,
-        time_ms: u64,
-        writes: &mut Writes,
-    ) {
-        let expiry_ms = self.cluster_settings().offset_expiry_ms();
+    pub(super) fn expire_groups(&self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
+        let expiry_ms = self.offset_expiry_ms();
         for name in self.group_names().into_iter().filter(|name| !self.has_consumers(name)) {
             let key = keys::group(&name);
             let Some(stored) = self.get::<StoredGroup>(&key).filter(|it| it.record.members.is_empty()) else {
                 continue;
             };
-            let overdue_ms = now_ms.saturating_sub(stored.idle_since_ms).saturating_sub(expiry_ms);
-            let is_extended = |topic: TopicId| extensions.get(&topic).is_some_and(|ms| overdue_ms <= *ms);
             if stored.idle_since_ms == 0 {
                 writes.put(key, &StoredGroup { idle_since_ms: now_ms.max(time_ms), ..stored });
-            } else if overdue_ms > 0
-                && !self.committed_topics(&name).any(is_extended)
+            } else if now_ms.saturating_sub(stored.idle_since_ms) > expiry_ms
                 && !self.has_fenced_offsets(&name)
                 || !self.has_offsets(&name)
             {

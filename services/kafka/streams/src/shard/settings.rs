@@ -9,11 +9,19 @@ use super::state::ShardState;
 use super::writes::Writes;
 use crate::command::Outcome;
 use crate::error::Error;
+use crate::limits::OFFSET_EXPIRY_MS;
 use crate::settings::cluster::ClusterSettings;
 
 impl<S: Storage> ShardState<S> {
     pub fn cluster_settings(&self) -> &Arc<ClusterSettings> {
         &self.catalog.settings
+    }
+
+    /// Returns how long unused offsets are kept. From level 8 on, the default is for ever: a record can
+    /// arrive at any time, and a consumer that has lost its offset may skip it.
+    pub(super) fn offset_expiry_ms(&self) -> u64 {
+        let default_ms = if self.is_upgraded { u64::MAX } else { OFFSET_EXPIRY_MS };
+        self.cluster_settings().offset_expiry_ms().unwrap_or(default_ms)
     }
 
     pub(super) fn set_settings(

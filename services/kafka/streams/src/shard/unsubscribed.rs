@@ -39,7 +39,7 @@ fn unsubscribed_by(record: &GroupRecord, names: Option<BTreeSet<String>>) -> imp
 
 impl<S: Storage> ShardState<S> {
     pub(super) fn unsubscribed(&self, catalog: &Catalog, now_ms: u64) -> Answer {
-        let before_ms = now_ms.saturating_sub(self.cluster_settings().offset_expiry_ms());
+        let before_ms = now_ms.saturating_sub(self.offset_expiry_ms());
         let mut found = Vec::new();
         for group in self.group_names() {
             let names = self.names_of_consumers(&group);
@@ -53,10 +53,7 @@ impl<S: Storage> ShardState<S> {
                 .filter_map(|id| catalog.by_id(id))
                 .filter(|it| match self.get::<u64>(&key(&group, it.id)) {
                     None => is_unsubscribed(&it.name),
-                    Some(since_ms) => {
-                        since_ms < before_ms.saturating_sub(catalog.offset_extension_ms(it.id))
-                            || !is_unsubscribed(&it.name)
-                    }
+                    Some(since_ms) => since_ms < before_ms || !is_unsubscribed(&it.name),
                 })
                 .map(|it| Unsubscribed { group: group.clone(), topic: it.id, topic_name: it.name.clone() });
             found.extend(due.take(MAX_ITEMS - found.len()));
@@ -64,7 +61,7 @@ impl<S: Storage> ShardState<S> {
         Answer::Unsubscribed(found)
     }
 
-    pub(super) fn committed_topics(&self, group: &str) -> impl Iterator<Item = TopicId> {
+    fn committed_topics(&self, group: &str) -> impl Iterator<Item = TopicId> {
         let next = move |id: &TopicId| self.first_committed_topic(group, id.0.checked_add(1)?);
         core::iter::successors(self.first_committed_topic(group, 0), next)
     }
@@ -87,7 +84,7 @@ impl<S: Storage> ShardState<S> {
         time_ms: u64,
         writes: &mut Writes,
     ) {
-        let before_ms = now_ms.saturating_sub(self.cluster_settings().offset_expiry_ms());
+        let before_ms = now_ms.saturating_sub(self.offset_expiry_ms());
         for items in all.chunk_by(|a, b| a.group == b.group) {
             let record = self.group(&items[0].group).unwrap_or_default();
             let is_unsubscribed = unsubscribed_by(&record, self.names_of_consumers(&items[0].group));

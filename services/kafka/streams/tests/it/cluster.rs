@@ -47,6 +47,8 @@ pub struct World {
     pub random: Random,
     pub plant: Option<Plant>,
     pub level: u32,
+    /// A level that the members have applied, and may not have recorded in `level` yet.
+    pub applied_level: u32,
     /// How long compaction takes for each segment.
     pub clean_ms: u64,
     /// The share of the commands and calls whose answer is lost.
@@ -170,6 +172,7 @@ impl Runner {
             random: Random::new(seed),
             plant,
             level: 6,
+            applied_level: 6,
             clean_ms: 0,
             loss_percent: 0,
             ahead_ms: MEMBERS.map(|id| (id, 0)).into(),

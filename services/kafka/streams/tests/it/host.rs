@@ -146,6 +146,10 @@ impl Process {
 }
 
 impl ShardHost for Process {
+    fn applied_level(&self) -> u32 {
+        self.cluster.world().applied_level
+    }
+
     fn query(&self, shard: u32, query: Query, is_linearizable: bool) -> Task<'_, Result<Answer, Error>> {
         at_once(self.answer(shard, query, is_linearizable))
     }

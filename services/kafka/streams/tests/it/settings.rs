@@ -124,38 +124,62 @@ fn a_shard_that_has_missed_a_change_expires_nothing_by_its_stale_copy() {
     }
 }
 
-#[test]
-fn offsets_last_as_long_as_their_records_unless_their_retention_is_set() {
+/// Returns a cluster of level 7 with three shards, in which the expiry of a group has begun. The first group
+/// is empty, the second has a member that does not read its topic, and the third has no offsets.
+fn with_unused_offsets() -> (Runner, [u32; 3]) {
     let mut runner = Runner::new(1, None);
     let cluster = runner.cluster.clone();
-    cluster.world().level = 8;
-    let topics = [
-        runner.create("default", 1, &[]),
-        runner.create("month", 1, &[("retention.ms", "2592000000")]),
-        runner.create("endless", 1, &[("retention.ms", "-1")]),
-        runner.create("compacted", 1, &[("cleanup.policy", "compact")]),
-    ];
+    cluster.world().level = 7;
+    let topic = runner.create("t", 1, &[]);
     let directory = cluster.world().directory.clone();
-    let id = |name| directory.get(&GroupKind::Shard.name(name)).unwrap().id;
-    // Each of the first shards has an empty group with one topic. The group in the last has a member, which
-    // reads none of its four topics.
-    let shards = ["0", "1", "2", "3", "4"].map(id);
-    for (shard, topic) in shards.iter().zip(&topics) {
-        cluster.world().commit(*shard, 0, commit(topic.id));
-        cluster.world().commit(shards[4], 0, commit(topic.id));
+    let shards = ["0", "1", "2"].map(|name| directory.get(&GroupKind::Shard.name(name)).unwrap().id);
+    cluster.world().commit(shards[0], 0, commit(topic.id));
+    cluster.world().commit(shards[1], 0, commit(topic.id));
+    cluster.world().commit(shards[1], 0, subscribe(b'x'));
+    skip_days(&mut runner, 0);
+    cluster.world().commit(shards[2], 0, Command::SetOffsets { group: "g".into(), offsets: Vec::new() });
+    (runner, shards)
+}
+
+/// Returns the number of groups and of offsets in each shard.
+fn left_after(runner: &mut Runner, shards: [u32; 3], days: u64) -> [(usize, usize); 3] {
+    skip_days(runner, days);
+    let count = |shard: &Shard| (shard.state.group_names().len(), committed(shard));
+    shards.map(|id| count(&runner.cluster.world().log(id).shard))
+}
+
+const KEPT: [(usize, usize); 3] = [(1, 1), (1, 1), (0, 0)];
+const EXPIRED: [(usize, usize); 3] = [(0, 0), (1, 0), (0, 0)];
+
+#[test]
+fn offsets_never_expire_unless_their_retention_is_set() {
+    let (mut runner, shards) = with_unused_offsets();
+    runner.cluster.world().level = 8;
+    for days in [8, 10_000] {
+        assert_eq!(left_after(&mut runner, shards, days), KEPT);
     }
-    cluster.world().commit(shards[4], 0, subscribe(b'x'));
-    let counts = |runner: &mut Runner, days| {
-        skip_days(runner, days);
-        shards.map(|shard| committed(&cluster.world().log(shard).shard))
-    };
-    assert_eq!(counts(&mut runner, 0), [1, 1, 1, 1, 4]);
-    assert_eq!(counts(&mut runner, 8), [0, 1, 1, 1, 3]);
-    assert_eq!(counts(&mut runner, 29), [0, 1, 1, 1, 3]);
-    assert_eq!(counts(&mut runner, 31), [0, 0, 1, 1, 2]);
-    assert_eq!(counts(&mut runner, 1000), [0, 0, 1, 1, 2]);
-    cluster.world().commit(id(CATALOG), 0, first("offsets.retention.minutes=10080"));
-    assert_eq!(counts(&mut runner, 1000), [0; 5]);
+    let streams = runner.cluster.member(2);
+    runner
+        .run(streams.edit_settings(&edits("offsets.retention.minutes=10080"), false, false))
+        .unwrap()
+        .unwrap();
+    assert_eq!(left_after(&mut runner, shards, 10_000), EXPIRED);
+}
+
+#[test]
+fn offsets_expire_after_seven_days_below_level_8() {
+    let (mut runner, shards) = with_unused_offsets();
+    assert_eq!(left_after(&mut runner, shards, 6), KEPT);
+    assert_eq!(left_after(&mut runner, shards, 8), EXPIRED);
+}
+
+#[test]
+fn a_member_that_has_yet_to_reach_level_8_expires_no_offsets() {
+    let (mut runner, shards) = with_unused_offsets();
+    runner.cluster.world().applied_level = 8;
+    assert_eq!(left_after(&mut runner, shards, 8)[..2], KEPT[..2]);
+    runner.cluster.world().level = 8;
+    assert_eq!(left_after(&mut runner, shards, 9), KEPT);
 }
 
 #[test]

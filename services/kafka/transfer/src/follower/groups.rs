@@ -2,6 +2,9 @@
 //!
 //! A position past the end of the copy is lowered to that end until the copy reaches it. A consumer that
 //! moves too early then repeats records. With no position, or one out of range, it could skip them.
+//!
+//! A position that a group has committed here is never replaced. Neither cluster can tell whether the group
+//! has moved or was only tried out, so a command that promises the source's positions needs the user's word.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +15,10 @@ use quorate_client::Client;
 use quorate_kafka::Code;
 use quorate_kafka::messages::{list_groups, metadata, offset_fetch};
 
-use super::{Follower, Mode};
+use super::{Follower, Mode, Options};
 use crate::failure::{Failure, Result, check, of_call};
 use crate::report::{GroupLag, Key, Report};
+use crate::topic::is_named;
 
 const GROUPS_AT_ONCE: usize = 16;
 
@@ -90,11 +94,22 @@ impl Follower {
         });
         let results: Vec<_> = stream::iter(writes).buffer_unordered(GROUPS_AT_ONCE).collect().await;
         for (name, result) in results {
-            match result {
+            match result.and_then(|lag| self.check_copied(&name, &lag).map(|()| lag)) {
                 Ok(lag) => _ = report.groups.insert(name, lag),
                 Err(failure) => _ = report.failures.insert(failure.about(format!("group {name}"))),
             }
         }
+    }
+
+    fn check_copied(&self, name: &str, lag: &GroupLag) -> Result<()> {
+        let Options { mode, moved_groups, .. } = &self.options;
+        if !lag.is_kept || *mode == Mode::Continuous || is_named(moved_groups, name) {
+            return Ok(());
+        }
+        Err(Failure::permanent(
+            "it has committed other positions here, so those of the source are not copied. If it has moved \
+             here, name it with --moved. After a trial run, delete it here with `quorate topic groups --delete`",
+        ))
     }
 }
 
@@ -152,6 +167,7 @@ impl Group {
             let pb::CurrentOffset { offset, is_local } = self.here.get(key).copied().unwrap_or_default();
             sum.lag = sum.lag.saturating_add(position.saturating_sub(offset).max(0) as u64);
             sum.is_local |= is_local;
+            sum.is_kept |= is_local && offset != position;
             // If the group is moving, another follower may just have read it later.
             sum.is_pending |= !self.is_moving && !is_local && offset > position;
         }

@@ -3,8 +3,9 @@
 //! Any member serves any partition, so a single broker has no settings of its own. Those that Kafka reads
 //! from a file at its start can be changed here like all others.
 
-use quorate_streams::limits::{Limit, Limits};
-use quorate_streams::settings::cluster::{self, ClusterSettings, SYNONYMS};
+use quorate_kv::levels::SHARD_LOSSES;
+use quorate_streams::limits::{Limit, Limits, OFFSET_EXPIRY_MS};
+use quorate_streams::settings::cluster::{self, ClusterSettings, OFFSET_RETENTION, SYNONYMS};
 use quorate_streams::settings::{Edit, Setting, Values};
 
 use super::{DEFAULT, Edits, SET_FOR_BROKERS, invalid_request, type_of};
@@ -108,6 +109,10 @@ impl Call<'_> {
             let mut chain = Vec::from_iter(chain.skip_while(|it| it.name != name));
             if name == AUTO_CREATE && !self.service.options.creates_topics {
                 chain.insert(chain.len() - 1, synonym(name, false, SET_BY_FLAG));
+            }
+            if name == OFFSET_RETENTION && self.service.streams.volumes().host().level() < SHARD_LOSSES {
+                chain.pop();
+                chain.push(synonym(name, OFFSET_EXPIRY_MS / 60_000, DEFAULT));
             }
             all.push(config(name, values, chain));
         }
