@@ -192,13 +192,17 @@ pub fn owned_groups(cluster: &Cluster, resource: Resource, application: &str) ->
     let directory = cluster.directory();
     let all = resource.group_kind().into_iter().flat_map(|kind| directory.of_kind(kind));
     all.filter(|(name, _)| resource.is_owned_by(application, original_name(name)))
-        .filter(|(_, entry)| directory.trash().get(&entry.id).is_none_or(|it| it.deletion.application == 0))
+        .filter(|(_, entry)| directory.trash().get(&entry.id).is_none_or(|it| it.deletion.is_alone()))
         .map(|(name, entry)| OwnedGroup { name: name.into(), entry: entry.clone(), resource })
         .collect()
 }
 
-/// Returns a port that this member can bind, and that no group has or would get back from the trash.
 pub fn free_port(cluster: &Cluster) -> Result<u16, Status> {
+    Ok(free_ports(cluster, 1)?[0])
+}
+
+/// Returns `count` ports that this member can bind, and that no group has or would get back from the trash.
+pub fn free_ports(cluster: &Cluster, count: usize) -> Result<Vec<u16>, Status> {
     let config = &cluster.node.config;
     let directory = cluster.directory();
     let in_use = directory.iter().map(|(_, entry)| entry.settings.port);
@@ -210,7 +214,8 @@ pub fn free_port(cluster: &Cluster) -> Result<u16, Status> {
         addresses.all(|address| TcpListener::bind(address).is_ok())
     };
     let step = if config.first_client_port.is_some() { SHARED_HOST_STEP } else { 1 };
-    let free = PORTS.step_by(step).find(|port| !taken.contains(port) && can_bind(*port));
+    let free = PORTS.step_by(step).filter(|port| !taken.contains(port) && can_bind(*port));
+    let free = Some(Vec::from_iter(free.take(count))).filter(|free| free.len() == count);
     free.ok_or_else(|| Status::resource_exhausted(format!("quorate: no port in {PORTS:?} is free")))
 }
 

@@ -1,11 +1,12 @@
 //! The trash for resources that are groups of the directory.
 
 use quorate_api::ApiError;
-use quorate_kv::{Command, Deletion, DirectoryChange, GroupKind, TrashChange, original_name};
+use quorate_kv::application::Resource;
+use quorate_kv::{Command, Deletion, DirectoryChange, GroupKind, TrashChange, levels, original_name};
 use quorate_node::Cluster;
 use tonic::Status;
 
-use crate::member::propose;
+use crate::member::{propose, users};
 
 /// The retention of a new cluster. It also applies to what must go to the trash while that is off.
 pub const DEFAULT_RETENTION_MS: u64 = 24 * 3600 * 1000;
@@ -41,6 +42,13 @@ pub async fn deletion(cluster: &Cluster) -> Result<Deletion, Status> {
     Ok(Deletion { deleted_ms, expires_ms: deleted_ms.saturating_add(retention_ms), application: 0 })
 }
 
+/// Returns a deletion of one resource, which records its owner from level 8 on.
+pub async fn deletion_of(cluster: &Cluster, resource: Resource, name: &str) -> Result<Deletion, Status> {
+    let deletion = deletion(cluster).await?;
+    let owner = users(cluster)?.applications().owner_id(resource, name);
+    Ok(if cluster.node.level.get() < levels::OWNERS { deletion } else { deletion.with_owner(owner) })
+}
+
 /// Waits until a cluster that is about to reach level 8 has its identity, and has turned the trash on.
 pub async fn await_default(cluster: &Cluster) -> Result<(), ApiError> {
     cluster.wait_for_identity().await.then_some(()).ok_or(ApiError::Timeout)
@@ -56,7 +64,13 @@ pub async fn move_of(cluster: &Cluster, id: u32) -> Result<Option<DirectoryChang
     if directory.administration().trash_retention_ms == 0 || holders == 0 {
         return Ok(None);
     }
-    Ok(Some(DirectoryChange::Trash(TrashChange::Delete { id, deletion: deletion(cluster).await? })))
+    let named = |resource: Resource| {
+        let (name, _) = directory.of_kind(resource.group_kind()?).find(|(_, entry)| entry.id == id)?;
+        Some((resource, name))
+    };
+    let (resource, name) = Resource::ALL.into_iter().find_map(named).ok_or(ApiError::KeyspaceNotFound)?;
+    let deletion = deletion_of(cluster, resource, name).await?;
+    Ok(Some(DirectoryChange::Trash(TrashChange::Delete { id, deletion })))
 }
 
 pub fn groups(cluster: &Cluster, kind: GroupKind) -> Vec<Item> {

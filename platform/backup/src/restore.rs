@@ -23,6 +23,7 @@ use quorate_client::ClientError;
 use serde_json::json;
 use tonic::Code;
 
+use self::applications::Parts;
 use self::protection::Protection;
 use super::folder::Folder;
 use super::pool::{Name, Pool, Reader};
@@ -53,7 +54,8 @@ pub struct Restore {
     /// Skip and report object versions and records whose backup files are damaged or missing
     #[arg(long)]
     skip_damaged: bool,
-    /// Let a restored application own the consumer groups that have its names already
+    /// Accept a change of owner: a part goes to another application than it had, or a restored application
+    /// owns the consumer groups and the parts that exist already
     #[arg(long)]
     adopt: bool,
     /// Restore a part of a backup although clients that it refused can then read it
@@ -109,7 +111,8 @@ impl Restore {
         let mut restored = Vec::new();
         let mut failed = Vec::new();
         let is_whole = only.is_empty() && manifest.only.is_empty();
-        let parts = applications::parts(session, &manifest, &entries, &folder.run_dir(&run), self.adopt)?;
+        applications::check_level(session, &manifest)?;
+        let parts = Parts::of(session, &manifest, &entries, &folder.run_dir(&run), self.adopt)?;
         if !is_whole {
             applications::check(session, &manifest, &parts)?;
         }
@@ -134,10 +137,10 @@ impl Restore {
                 only,
                 pool,
             };
-            if !is_whole && !self.accept_open_target && protection.is_none() {
-                protection = Some(Protection::of(session)?);
+            if protection.is_none() {
+                protection = Some(Protection::of(session, is_whole || self.accept_open_target, self.adopt)?);
             }
-            match task.run(protection.as_ref()) {
+            match task.run(&parts, protection.as_ref()) {
                 Ok(()) => restored.push(group),
                 Err(error @ ClientError::Unreachable(_)) => return Err(error),
                 Err(error) => {
@@ -274,8 +277,10 @@ fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<
 }
 
 impl Task<'_> {
-    fn run(&self, protection: Option<&Protection>) -> Result<()> {
-        protection.map_or(Ok(()), |protection| protection.check(self))?;
+    fn run(&self, parts: &Parts, protection: Option<&Protection>) -> Result<()> {
+        if !applications::reserve(self, parts)? {
+            protection.map_or(Ok(()), |protection| protection.check(self))?;
+        }
         if self.entry.sha256.is_empty() {
             let failure = &self.entry.failure;
             return Err(ClientError::Input(format!(

@@ -62,9 +62,9 @@ pub fn narrow(
     }
     let selected =
         Vec::from_iter(groups.iter().filter(|group| only.iter().any(|it| is_selected(**group, it))));
-    let names = manifest.applications.iter().map(application_name);
-    let owners = names.filter(|name| selected.iter().any(|group| group.kind.is_owned_by(name, group.name)));
-    manifest.owners.extend(owners.map(String::from));
+    let all = manifest.applications.iter().filter_map(|saved| saved.application.as_ref());
+    let owners = all.filter(|it| selected.iter().any(|group| group.kind.is_owned_by(&it.name, group.name)));
+    manifest.owners.extend(owners.cloned());
     manifest.entries.retain(|entry| {
         session.group(entry.group.as_ref()).is_ok_and(|group| only.iter().any(|it| is_selected(group, it)))
     });

@@ -115,6 +115,9 @@ pub const REVISION_BUMP: u32 = 7;
 /// The cluster has an identity, and remembers the names of deleted keyspaces.
 pub const LINEAGE: u32 = 8;
 
+/// A deletion records the owner, and an application is restored before its parts or together with them.
+pub const OWNERS: u32 = 8;
+
 /// A bucket refuses writes with an error of its own when the memory for indexes is full.
 pub const INDEX_FULL: u32 = 7;
 
@@ -172,8 +175,8 @@ pub const FIELD_EXPIRY: u32 = 7;
 /// The links of caches carry acknowledgements and reports of congestion.
 pub const CACHE_FLOW_CONTROL: u32 = 7;
 
-/// The links of caches say which map of slots each program has read.
-pub const CACHE_MAP_READERS: u32 = 8;
+/// Members ask each other whether they have shown only one map of a cache's slots.
+pub const CACHE_MAP_CHECKS: u32 = 8;
 
 /// The shards of a cache check the parts of a split write before any is executed.
 pub const CACHE_SPLIT_CHECKS: u32 = 8;

@@ -20,11 +20,32 @@ pub struct Deletion {
     pub deleted_ms: u64,
     /// The end of the retention; 0 once the item has expired.
     pub expires_ms: u64,
-    /// The id of the application with which the item was deleted; 0 if it was deleted alone.
+    /// The id of the application with which the item was deleted. If it was deleted alone, this is 0, or from
+    /// level 8 on its [owner](Deletion::owner) with the highest bit set.
     pub application: u64,
 }
 
+/// The ids of applications have 53 bits.
+const ALONE: u64 = 1 << 63;
+
 impl Deletion {
+    /// Returns the deletion of one item that belongs to this application, or with 0 to none.
+    #[must_use]
+    pub fn with_owner(self, application: u64) -> Deletion {
+        Deletion { application: application | ALONE, ..self }
+    }
+
+    /// Returns the id of the application that owned the item, or 0 if none did. Returns `None` if that was
+    /// not recorded.
+    pub fn owner(&self) -> Option<u64> {
+        (self.application != 0).then_some(self.application & !ALONE)
+    }
+
+    /// Returns false if the item was deleted together with its application.
+    pub fn is_alone(&self) -> bool {
+        self.application == 0 || self.application & ALONE != 0
+    }
+
     /// Returns true if the item can no longer be restored.
     pub fn is_expired(&self) -> bool {
         self.expires_ms == 0

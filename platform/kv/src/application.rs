@@ -171,7 +171,7 @@ pub struct Application {
     /// A random number other than 0.
     pub id: u64,
     pub name: String,
-    /// One credential, or during a rotation the old and the new one.
+    /// One credential, or during a rotation the old and the new one. See also [`Self::is_reserved`].
     pub credentials: Vec<Credential>,
     pub grants: Vec<Grant>,
     /// The grants that were revoked since the services last followed.
@@ -201,6 +201,11 @@ impl Application {
             Phase::Deleting(deletion) | Phase::Trashed(deletion) => Some(deletion),
             Phase::Creating | Phase::Ready | Phase::Changing | Phase::Restoring => None,
         }
+    }
+
+    /// Returns true while its parts are being restored from a backup. It owns them, but has no login yet.
+    pub fn is_reserved(&self) -> bool {
+        self.credentials.is_empty()
     }
 
     fn can_log_in(&self) -> bool {
@@ -253,6 +258,11 @@ impl Applications {
     pub fn owner(&self, resource: Resource, name: &str) -> Option<&Arc<Application>> {
         let prefixes = name.match_indices(SEPARATORS).map(|(at, _)| &name[..at]).chain([name]);
         prefixes.filter_map(|prefix| self.named(prefix)).find(|it| it.owns(resource, name))
+    }
+
+    /// Returns the id of the resource's owner, or 0 if it has none.
+    pub fn owner_id(&self, resource: Resource, name: &str) -> u64 {
+        self.owner(resource, name).map_or(0, |owner| owner.id)
     }
 
     /// Returns true if the resource's owner is above its quota of bytes.

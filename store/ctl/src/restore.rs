@@ -47,4 +47,7 @@ pub struct Restore {
     /// Compact the history up to the new revision. That happens anyway, unless --keep-history is given
     #[arg(long, requires = "bump_revision", conflicts_with = "keep_history")]
     pub mark_compacted: bool,
+    /// Restore the snapshot of a closed keyspace, although every client of the new cluster can then read it
+    #[arg(long)]
+    pub accept_open_target: bool,
 }

@@ -4,6 +4,7 @@
 //! follows it. If the call is interrupted, the next call or the first group's leader finishes that.
 
 mod messages;
+mod restore;
 pub mod upkeep;
 
 use std::sync::Arc;
@@ -12,7 +13,6 @@ use quorate_admin::resources::{Access, LOGIN_DIGITS, SECRET_DIGITS, random_digit
 use quorate_admin::{Caller, Registry, Service, confirm_read, refusal, trash, users};
 use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::RpcResult;
-use quorate_kv::Auth;
 use quorate_kv::Secret;
 use quorate_kv::application::{
     Application, ApplicationChange, Credential, Edit, LOGIN_PREFIX, Phase, Quota, Refusal,
@@ -46,8 +46,14 @@ async fn find(caller: &Caller<'_>, name: &str) -> Result<Arc<Application>, Statu
     found.ok_or_else(|| Status::not_found(format!("quorate: there is no application {name:.40}")))
 }
 
+/// Like [`find`], but refuses an application whose restore from a backup is unfinished.
+async fn find_complete(caller: &Caller<'_>, name: &str) -> Result<Arc<Application>, Status> {
+    Some(find(caller, name).await?).filter(|it| !it.is_reserved()).ok_or_else(|| restore::unfinished(name))
+}
+
 async fn edit(caller: &Caller<'_>, name: &str, edit: Edit) -> Result<(), Status> {
-    let id = find(caller, name).await?.id;
+    let is_deletion = matches!(edit, Edit::Delete(_));
+    let id = if is_deletion { find(caller, name).await } else { find_complete(caller, name).await }?.id;
     run(caller, |cluster, registry| async move {
         upkeep::edit(&cluster, id, edit).await?;
         upkeep::settle(&cluster, registry, id, false).await.map_err(unfinished)
@@ -74,7 +80,11 @@ async fn record(cluster: &Cluster, new: Application) -> Result<Arc<Application>,
         Err(status) if status.code() == Code::AlreadyExists => {}
         created => created?,
     }
-    let found = users(cluster)?.applications().named(&name).cloned();
+    usable(users(cluster)?.applications().named(&name).cloned())
+}
+
+/// Refuses an application that is on its way into or out of the trash.
+fn usable(found: Option<Arc<Application>>) -> Result<Arc<Application>, Status> {
     found
         .filter(|it| it.deletion().is_none() && it.phase != Phase::Restoring)
         .ok_or_else(|| Status::failed_precondition(format!("quorate: {}", Refusal::InProgress.text())))
@@ -94,52 +104,44 @@ pub async fn occupants(
     Ok(names)
 }
 
-/// Checks that an application can be recorded, and would own nothing but what `may_own` allows. Returns true
-/// if one of its name exists already.
+/// Fails if an application of this name would own anything but what `may_own` allows.
+async fn check_occupants(
+    cluster: &Arc<Cluster>,
+    registry: &Registry,
+    name: &str,
+    may_own: impl Fn(&String) -> bool,
+    remedy: &str,
+) -> Result<(), Status> {
+    let mut others = occupants(cluster, registry, name).await?;
+    others.retain(|name| !may_own(name));
+    let why = || format!("quorate: the application would own {:.500}: {remedy}", others.join(", "));
+    others.is_empty().then_some(()).ok_or_else(|| Status::failed_precondition(why()))
+}
+
+/// Checks that an application can be recorded, and would own nothing but what `may_own` allows. Returns the
+/// one that has its name already, if any.
 async fn check_new(
     cluster: &Arc<Cluster>,
     registry: &Registry,
     new: &Application,
     may_own: impl Fn(&String) -> bool,
     remedy: &str,
-) -> Result<bool, Status> {
+) -> Result<Option<Arc<Application>>, Status> {
     confirm_read(cluster).await?;
-    let mut others = occupants(cluster, registry, &new.name).await?;
-    others.retain(|name| !may_own(name));
+    if let Some(found) = users(cluster)?.applications().named(&new.name) {
+        return Ok(Some(Arc::clone(found)));
+    }
+    let checked = check_occupants(cluster, registry, &new.name, may_own, remedy).await;
+    // The occupants may be those of a concurrent creation.
     let auth = users(cluster)?;
-    if auth.applications().named(&new.name).is_some() {
-        return Ok(true);
+    if let Some(found) = auth.applications().named(&new.name) {
+        return Ok(Some(Arc::clone(found)));
     }
     auth.applications().check_vacancy(new).map_err(refusal)?;
     if !auth.is_enabled() || !cluster.directory().are_keyspaces_closed(cluster.node.level.get()) {
         return Err(refusal(quorate_kv::Error::Application(Refusal::Unprotected)));
     }
-    let why = || format!("quorate: the application would own {:.500}: {remedy}", others.join(", "));
-    others.is_empty().then_some(false).ok_or_else(|| Status::failed_precondition(why()))
-}
-
-fn deleted_namesakes<'a>(auth: &'a Auth, name: &str) -> Vec<&'a Application> {
-    let all = auth.applications().all();
-    all.filter(|it| it.name == name && it.deletion().is_some()).map(|it| &**it).collect()
-}
-
-/// Gives a saved application the credentials, grants and quotas of the one of its name that was deleted last,
-/// so that its restore undoes no revocation. Returns false if the trash has none but its `predecessors`.
-fn take_rights_from_trash(
-    cluster: &Cluster,
-    saved: &mut Application,
-    predecessors: &[u64],
-) -> Result<bool, Status> {
-    let auth = users(cluster)?;
-    let deleted =
-        deleted_namesakes(&auth, &saved.name).into_iter().filter(|it| !predecessors.contains(&it.id));
-    let Some(last) = deleted.max_by_key(|it| it.deletion().map(|deletion| deletion.deleted_ms)) else {
-        return Ok(false);
-    };
-    saved.credentials.clone_from(&last.credentials);
-    saved.grants.clone_from(&last.grants);
-    saved.quota = last.quota;
-    Ok(true)
+    checked.map(|()| None)
 }
 
 /// Marks a failure after a change has been recorded. Such a call leaves an event.
@@ -157,8 +159,12 @@ async fn create(
     let new = Application { id: new_id(), name, credentials, quota: DEFAULT_QUOTA, ..Application::default() };
     check_new(&cluster, registry, &new, |_| request.adopt, "allow that with --adopt, or choose another name")
         .await?;
-    let id = record(&cluster, new).await?.id;
-    provide(cluster, registry, id, request).await.map_err(unfinished)
+    let recorded = record(&cluster, new.clone()).await?;
+    if recorded.is_reserved() {
+        request.adopt.then_some(()).ok_or_else(|| restore::unfinished(&new.name))?;
+        restore::complete(&cluster, &recorded, new).await?;
+    }
+    provide(cluster, registry, recorded.id, request).await.map_err(unfinished)
 }
 
 async fn provide(
@@ -219,8 +225,7 @@ impl pb::applications_server::Applications for Applications {
     ) -> RpcResult<pb::ApplicationEnvironmentResponse> {
         let (caller, request) = self.0.admit(request)?;
         let application = find(&caller, &request.name).await?;
-        let newest =
-            application.credentials.last().ok_or_else(|| Status::internal("quorate: it has no login"))?;
+        let newest = application.credentials.last().ok_or_else(|| restore::unfinished(&request.name))?;
         let access = Access {
             application: &application.name,
             login: &newest.login,
@@ -244,7 +249,7 @@ impl pb::applications_server::Applications for Applications {
         request: Request<pb::ApplicationSetRequest>,
     ) -> RpcResult<pb::ApplicationSetResponse> {
         let (caller, request) = self.0.admit(request)?;
-        let id = find(&caller, &request.name).await?.id;
+        let id = find_complete(&caller, &request.name).await?.id;
         upkeep::edit(caller.cluster(), id, Edit::Quota(messages::quota(request.quota))).await?;
         Ok(Response::new(pb::ApplicationSetResponse {}))
     }
@@ -317,7 +322,8 @@ impl pb::applications_server::Applications for Applications {
         caller.confirm_read().await?;
         let auth = users(caller.cluster())?;
         let kept = auth.applications().live().filter(|it| it.deletion().is_none());
-        let predecessors = |name: &str| deleted_namesakes(&auth, name).iter().map(|it| it.id).collect();
+        let predecessors =
+            |name: &str| restore::deleted_namesakes(&auth, name).iter().map(|it| it.id).collect();
         Ok(Response::new(pb::ApplicationSaveResponse {
             applications: kept.map(|it| messages::save(it, predecessors(&it.name))).collect(),
         }))
@@ -328,31 +334,6 @@ impl pb::applications_server::Applications for Applications {
         request: Request<pb::ApplicationRestoreRequest>,
     ) -> RpcResult<pb::ApplicationRestoreResponse> {
         let (caller, request) = self.0.admit(request)?;
-        let predecessors = request.saved.as_ref().map(|it| it.predecessors.clone()).unwrap_or_default();
-        let mut saved = messages::restore(request.saved.unwrap_or_default(), new_id())?;
-        caller.confirm_read().await?;
-        let from_trash = take_rights_from_trash(caller.cluster(), &mut saved, &predecessors)?;
-        let remedy = "delete that first, or restore only the parts; --adopt allows consumer groups";
-        let existed = check_new(
-            caller.cluster(),
-            caller.gate().registry(),
-            &saved,
-            |it| request.parts.contains(it),
-            remedy,
-        )
-        .await?;
-        // An interrupted restore leaves the application in the phase `Creating`, with the saved logins.
-        let existed = existed
-            && users(caller.cluster())?
-                .applications()
-                .named(&saved.name)
-                .is_some_and(|it| it.phase != Phase::Creating || it.credentials != saved.credentials);
-        if request.dry_run {
-            return Ok(Response::new(pb::ApplicationRestoreResponse { existed, from_trash }));
-        }
-        let id = record(caller.cluster(), saved).await?.id;
-        run(&caller, |cluster, registry| async move { upkeep::settle(&cluster, registry, id, true).await })
-            .await?;
-        Ok(Response::new(pb::ApplicationRestoreResponse { existed, from_trash }))
+        restore::restore(&caller, request).await.map(Response::new)
     }
 }

@@ -223,5 +223,14 @@ fn grant(application: &str, grant: Option<&pb::ResourceGrant>) -> Option<String>
 }
 
 fn restored(request: &pb::ApplicationRestoreRequest) -> Option<String> {
-    Some(request.saved.as_ref().filter(|_| !request.dry_run)?.application.as_ref()?.name.clone())
+    Some(
+        request
+            .saved
+            .as_ref()
+            .filter(|_| !request.dry_run && !request.reserve)?
+            .application
+            .as_ref()?
+            .name
+            .clone(),
+    )
 }

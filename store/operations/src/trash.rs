@@ -1,20 +1,21 @@
 //! The gRPC service `Trash`, and the expiry of what is in the trash.
 //!
 //! An item expires when a majority of the members' clocks has passed the end of its retention, so one fast
-//! clock deletes nothing. What was deleted with an application is restored and purged only with it.
+//! clock deletes nothing. What was deleted with an application is restored and purged only with it. What
+//! was deleted alone returns to the owner that it had, or only on request to another.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_admin::guards::is_forced;
-use quorate_admin::resources::{Resources, free_port};
+use quorate_admin::resources::{Resources, free_ports};
 use quorate_admin::trash::{self, Item};
 use quorate_admin::{Registry, Service, confirm_read, propose, refusal, users};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::RpcResult;
-use quorate_kv::application::{Application, ApplicationChange, Edit, Phase, Refusal};
-use quorate_kv::{Command, DirectoryChange, TrashChange};
+use quorate_kv::application::{Application, ApplicationChange, Edit, Phase, Refusal, Resource};
+use quorate_kv::{Command, DirectoryChange, TrashChange, levels};
 use quorate_node::Cluster;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -170,19 +171,36 @@ fn check_restore(cluster: &Arc<Cluster>, id: u64) -> Result<(), Status> {
     }
 }
 
-/// Restores, with free ports, those groups of an application whose ports are in use again. [`Edit::Restore`]
-/// would refuse them. The application owns them by their names, even if only a repeated call restores it.
-async fn restore_displaced(cluster: &Arc<Cluster>, id: u64) -> Result<(), Status> {
-    let directory = cluster.directory();
-    for (group, trashed) in directory.trashed_with(id) {
-        if trashed.port == 0 || directory.ports().all(|(_, port)| port != trashed.port) {
-            continue;
-        }
+/// Fails unless an item that was deleted alone would have the same owner as then.
+fn check_owner(cluster: &Cluster, resource: Resource, item: &Item) -> Result<(), Status> {
+    let auth = users(cluster)?;
+    let owner = auth.applications().owner(resource, &item.name).filter(|it| it.deletion().is_none());
+    let can_have_owners =
+        auth.is_enabled() && cluster.directory().are_keyspaces_closed(cluster.node.level.get());
+    let before = match item.deletion.owner() {
+        Some(id) if id == owner.map_or(0, |it| it.id) => return Ok(()),
+        None if !can_have_owners => return Ok(()),
+        None => "was deleted below level 8, where its owner was not recorded",
+        Some(0) => "belonged to no application",
+        Some(_) => "belonged to an application that has been deleted since",
+    };
+    let now = owner.map_or("no application".into(), |it| format!("the present application {}", it.name));
+    Err(refuse(&format!("{} {before}, and {now} would own it: add --adopt if that is meant", item.name)))
+}
 
-        let change = TrashChange::Restore { id: group, port: free_port(cluster)?, replaced: None };
-        unless_gone(propose(cluster, Command::Keyspace(DirectoryChange::Trash(change))).await)?;
+/// Returns the edit that restores an application, with free ports for those that are in use again. Its groups
+/// must not come back before it, because nobody would own them.
+fn restoration(cluster: &Cluster, id: u64) -> Result<Edit, Status> {
+    let directory = cluster.directory();
+    let mut displaced = directory.trashed_with(id);
+    displaced.retain(|(_, it)| it.port != 0 && directory.ports().any(|(_, port)| port == it.port));
+    let Some((_, first)) = displaced.first() else { return Ok(Edit::Restore) };
+    if cluster.node.level.get() < levels::OWNERS {
+        let port = first.port;
+        return Err(refuse(&format!("the port {port} is in use again: free it, or upgrade to level 8")));
     }
-    Ok(())
+    let ports = free_ports(cluster, displaced.len())?.into_iter().map(u32::from);
+    Ok(Edit::RestoreWithPorts(displaced.iter().map(|(group, _)| *group).zip(ports).collect()))
 }
 
 async fn restore(
@@ -194,7 +212,10 @@ async fn restore(
     let (Item { id, name, .. }, parts) =
         match find(&cluster, registry, (&request.kind, &request.name, request.id)).await? {
             Entry::Resource((resources, item)) => {
-                let deletion = trash::deletion(&cluster).await?;
+                let deletion = trash::deletion_of(&cluster, resources.resource(), &item.name).await?;
+                if !request.adopt {
+                    check_owner(&cluster, resources.resource(), &item)?;
+                }
                 let replaced = request.replace.then_some(deletion);
                 resources.prepare_restore(&cluster, &item).await?;
                 return resources.restore(&cluster, &item, port, replaced).await;
@@ -227,11 +248,11 @@ async fn restore(
             others.join(", ")
         )));
     }
+    let edit = restoration(&cluster, id)?;
     for (resources, item) in &parts {
         resources.prepare_restore(&cluster, item).await?;
     }
-    restore_displaced(&cluster, id).await?;
-    upkeep::edit(&cluster, id, Edit::Restore).await?;
+    upkeep::edit(&cluster, id, edit).await?;
     upkeep::settle(&cluster, registry, id, false).await.map_err(unfinished)
 }
 

@@ -39,6 +39,7 @@ fn write_directory(restore: &Restore, words: &[String]) -> Result<(), Box<dyn st
         skip_hash_check: restore.skip_hash_check,
         revisions,
         keeps_history: restore.keep_history,
+        may_open: restore.accept_open_target,
     };
     quorate_server::restore(&values.resolve()?.config, &snapshot)?;
     Ok(())

@@ -17,6 +17,9 @@ pub struct Application {
     /// True while writes are refused because of the quota of bytes.
     #[prost(bool, tag = "6")]
     pub full: bool,
+    /// Tells it from other applications that have had its name. A restore from a backup gives it a new one.
+    #[prost(uint64, tag = "10")]
+    pub id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResourceGrant {
@@ -196,6 +199,10 @@ pub struct ApplicationRestoreRequest {
     /// Only checks that the application could be restored.
     #[prost(bool, tag = "3")]
     pub dry_run: bool,
+    /// Records it without logins, grants and quotas, so that it owns the parts that are restored next. A call without this
+    /// flag adds those. It needs level 8.
+    #[prost(bool, tag = "10")]
+    pub reserve: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApplicationRestoreResponse {
@@ -753,6 +760,9 @@ pub struct KeyspaceLoadRequest {
     /// snapshot's source may have seen, and all earlier ones are compacted.
     #[prost(bool, tag = "10")]
     pub keep_history: bool,
+    /// In the first message: load it even if this keyspace admits clients that the saved one refused.
+    #[prost(bool, tag = "11")]
+    pub accept_open_target: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceLoadResponse {
@@ -1760,8 +1770,11 @@ pub struct BackupManifest {
     #[prost(message, repeated, tag = "7")]
     pub broker_settings: ::prost::alloc::vec::Vec<SavedTopicSetting>,
     /// In a run with `only`: the applications that own one of its groups, whether they are saved or not.
-    #[prost(string, repeated, tag = "8")]
-    pub owners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "8")]
+    pub owners: ::prost::alloc::vec::Vec<Application>,
+    /// False if an earlier release has made the run, so that `owners` says nothing.
+    #[prost(bool, tag = "9")]
+    pub has_owners: bool,
     #[prost(message, repeated, tag = "10")]
     pub pins: ::prost::alloc::vec::Vec<SavedPin>,
 }
@@ -3597,7 +3610,8 @@ pub struct TrashRestoreRequest {
     /// Another port for a keyspace or cache; 0 for the one that it had.
     #[prost(uint32, tag = "5")]
     pub port: u32,
-    /// Lets an application own what has been created under its prefixes since its deletion.
+    /// Lets an application own what has been created under its prefixes since its deletion. Lets another item have
+    /// another owner than it had.
     #[prost(bool, tag = "6")]
     pub adopt: bool,
 }

@@ -1,12 +1,16 @@
-//! Restores applications. Each comes after its parts, and only if all of those are back: a client that could
-//! log in earlier might create a part anew, which would block its restore.
+//! Restores applications. Each is reserved before its parts, so that it owns them at all times. It gets its
+//! logins only once all of them are back: a client that could log in earlier might create a part anew, which
+//! would block its restore.
 
 use std::collections::BTreeSet;
 
+use quorate_api::levels;
+use quorate_api::proto::etcdserverpb::StatusRequest;
 use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
 use quorate_kv::application::PORTS;
 
+use super::Task;
 use crate::kind::Group;
 use crate::select::application_name;
 use crate::session::Session;
@@ -22,42 +26,69 @@ pub fn is_owned(manifest: &pb::BackupManifest, group: Group<'_>) -> bool {
     manifest.applications.iter().any(|saved| owns(saved, group))
 }
 
-/// Returns each application with each `KIND/NAME` that it may own. `run` is the run's folder.
-pub fn parts(
-    session: &Session,
-    manifest: &pb::BackupManifest,
-    entries: &Entries<'_>,
-    run: &Location,
-    may_adopt: bool,
-) -> Result<Vec<(String, String)>> {
-    let names = Vec::from_iter(manifest.applications.iter().map(application_name));
-    let files = Vec::from_iter(entries.iter().map(|(group, _)| (*group, group.file(run))));
-    let mut parts = Vec::new();
-    for name in &names {
-        let owned = entries.iter().filter(|(group, _)| group.kind.is_owned_by(name, group.name));
-        parts.extend(owned.map(|(group, _)| ((*name).into(), format!("{}/{}", group.noun(), group.name))));
-    }
-    for kind in session.kinds.iter().filter(|_| !names.is_empty()) {
-        parts.extend(kind.further_parts(session, &names, &files, may_adopt)?);
-    }
-    Ok(parts)
+/// What the restored applications may own. Each item is an application with a `KIND/NAME`.
+pub struct Parts {
+    /// What may exist before the application does.
+    adoptable: Vec<(String, String)>,
+    all: Vec<(String, String)>,
 }
 
-fn call(
-    session: &Session,
-    saved: &pb::SavedApplication,
-    parts: &[(String, String)],
-    dry_run: bool,
-) -> Result<pb::ApplicationRestoreResponse> {
+impl Parts {
+    /// `run` is the run's folder.
+    pub fn of(
+        session: &Session,
+        manifest: &pb::BackupManifest,
+        entries: &Entries<'_>,
+        run: &Location,
+        may_adopt: bool,
+    ) -> Result<Parts> {
+        let names = Vec::from_iter(manifest.applications.iter().map(application_name));
+        let files = Vec::from_iter(entries.iter().map(|(group, _)| (*group, group.file(run))));
+        let mut further = Vec::new();
+        for kind in session.kinds.iter().filter(|_| !names.is_empty()) {
+            further.extend(kind.further_parts(session, &names, &files, may_adopt)?);
+        }
+        let mut all = further.clone();
+        for name in &names {
+            let owned = entries.iter().filter(|(group, _)| group.kind.is_owned_by(name, group.name));
+            all.extend(owned.map(|(group, _)| ((*name).into(), format!("{}/{}", group.noun(), group.name))));
+        }
+        Ok(Parts { adoptable: if may_adopt { all.clone() } else { further }, all })
+    }
+}
+
+fn request(saved: &pb::SavedApplication, parts: &[(String, String)]) -> pb::ApplicationRestoreRequest {
     let owned = parts.iter().filter(|(owner, _)| owner == application_name(saved));
     let parts = owned.map(|(_, part)| part.clone()).collect();
-    session.call(&pb::ApplicationRestoreRequest { saved: Some(saved.clone()), parts, dry_run })
+    pb::ApplicationRestoreRequest { saved: Some(saved.clone()), parts, ..Default::default() }
+}
+
+/// Fails if the run has applications, and a member could not reserve them.
+pub fn check_level(session: &Session, manifest: &pb::BackupManifest) -> Result<()> {
+    if manifest.applications.is_empty() || session.call(&StatusRequest {})?.level >= levels::OWNERS {
+        return Ok(());
+    }
+    Err(ClientError::Input(format!(
+        "applications are restored only at level {}: see `quorate upgrade`, or name other parts with --only",
+        levels::OWNERS
+    )))
+}
+
+/// Reserves the application that is restored with the task's group. Returns false if there is none, or if the
+/// cluster had one of its name.
+pub fn reserve(task: &Task<'_>, parts: &Parts) -> Result<bool> {
+    let Some(saved) = task.manifest.applications.iter().find(|saved| owns(saved, task.group)) else {
+        return Ok(false);
+    };
+    let request = pb::ApplicationRestoreRequest { reserve: true, ..request(saved, &parts.adoptable) };
+    Ok(!task.session.call(&request)?.existed)
 }
 
 /// Fails if an application exists or would be refused, before any of its data is restored.
-pub fn check(session: &Session, manifest: &pb::BackupManifest, parts: &[(String, String)]) -> Result<()> {
+pub fn check(session: &Session, manifest: &pb::BackupManifest, parts: &Parts) -> Result<()> {
     for saved in &manifest.applications {
-        if call(session, saved, parts, true)?.existed {
+        let request = pb::ApplicationRestoreRequest { dry_run: true, ..request(saved, &parts.adoptable) };
+        if session.call(&request)?.existed {
             let name = application_name(saved);
             return Err(ClientError::Input(format!(
                 "the application {name} exists, so nothing is restored: leave it out of --only, name single \
@@ -73,7 +104,7 @@ pub fn restore(
     session: &Session,
     manifest: &pb::BackupManifest,
     entries: &Entries<'_>,
-    parts: &[(String, String)],
+    parts: &Parts,
     failed: &mut Vec<String>,
 ) -> Result<Vec<String>> {
     let mut restored = Vec::new();
@@ -84,7 +115,7 @@ pub fn restore(
             Some((group, _)) => Err(ClientError::Input(format!(
                 "it waits for {group}; if it is missing, `quorate app create --adopt` makes it anew"
             ))),
-            None => call(session, saved, parts, false),
+            None => session.call(&request(saved, &parts.all)),
         };
         match result {
             Ok(pb::ApplicationRestoreResponse { existed, from_trash }) => {

@@ -4,6 +4,7 @@
 //! directory does not list, such as topics and the users of caches, follows afterwards; [`Edit::Settle`]
 //! reports that.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -60,6 +61,8 @@ pub enum Edit {
     },
     Delete(Deletion),
     Restore,
+    /// Like `Restore`, with other ports for the groups of these ids. It needs level 8.
+    RestoreWithPorts(BTreeMap<u32, u32>),
     /// Ends the retention. It is refused if the application has been restored since this deletion.
     Expire {
         deleted_ms: u64,
@@ -161,7 +164,8 @@ impl Applications {
         };
         if matches!(
             change,
-            ApplicationChange::Create(_) | ApplicationChange::Edit { edit: Edit::Restore, .. }
+            ApplicationChange::Create(_)
+                | ApplicationChange::Edit { edit: Edit::Restore | Edit::RestoreWithPorts(_), .. }
         ) {
             self.check_vacancy(&application)?;
         }
@@ -169,6 +173,8 @@ impl Applications {
             application.edit(edit, directory)?;
         }
         application.validate()?;
+        // Members of release 0.5 refuse that. A cluster that has an identity has none of them.
+        require(!application.is_reserved() || directory.lineage().cluster != 0, Refusal::BadCredential)?;
         application.credentials.iter_mut().for_each(|it| it.secret = it.secret.copy());
         self.insert(application);
         Ok(())
@@ -206,8 +212,10 @@ impl Application {
     fn validate(&self) -> Result<(), Error> {
         let prefix = format!("{LOGIN_PREFIX}{}.", self.name);
         let is_sound = |it: &Credential| it.login.starts_with(&prefix) && !it.secret.0.is_empty();
-        let has_logins = (1..=2).contains(&self.credentials.len()) && self.credentials.iter().all(is_sound);
-        require(has_logins, Refusal::BadCredential)?;
+        require(
+            self.credentials.len() <= 2 && self.credentials.iter().all(is_sound),
+            Refusal::BadCredential,
+        )?;
         require(self.grants.iter().all(Grant::is_valid), Refusal::BadGrant)?;
         require(self.grants.len() + self.revoked.len() <= MAX_GRANTS, Refusal::TooMany)
     }
@@ -252,7 +260,8 @@ impl Application {
             Edit::Delete(deletion) => {
                 self.delete(Deletion { application: self.id, ..*deletion }, directory)?
             }
-            Edit::Restore => self.restore(directory)?,
+            Edit::Restore => self.restore(&BTreeMap::new(), directory)?,
+            Edit::RestoreWithPorts(ports) => self.restore(ports, directory)?,
             Edit::Expire { deleted_ms } => match &mut self.phase {
                 Phase::Trashed(deletion) if deletion.deleted_ms == *deleted_ms => deletion.expires_ms = 0,
                 _ => return Err(Error::Application(Refusal::NotFound)),
@@ -288,7 +297,7 @@ impl Application {
         Ok(())
     }
 
-    fn restore(&mut self, directory: &mut Directory) -> Result<(), Error> {
+    fn restore(&mut self, ports: &BTreeMap<u32, u32>, directory: &mut Directory) -> Result<(), Error> {
         match self.phase {
             Phase::Trashed(deletion) if !deletion.is_expired() => {}
             Phase::Restoring => return Ok(()),
@@ -296,7 +305,8 @@ impl Application {
             _ => return Err(Error::Application(Refusal::NotFound)),
         }
         for (id, trashed) in directory.trashed_with(self.id) {
-            let restore = TrashChange::Restore { id, port: trashed.port, replaced: None };
+            let port = ports.get(&id).and_then(|port| u16::try_from(*port).ok()).unwrap_or(trashed.port);
+            let restore = TrashChange::Restore { id, port, replaced: None };
             directory.change(&DirectoryChange::Trash(restore), &[])?;
         }
         self.enter(Phase::Restoring);

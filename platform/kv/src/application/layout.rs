@@ -30,6 +30,7 @@ layout!(enum Edit "application: unknown edit" {
     8 => Delete(deletion),
     9 => Restore,
     10 => Expire { deleted_ms },
+    11 => RestoreWithPorts(ports),
 });
 
 impl Encode for Applications {

@@ -162,6 +162,30 @@ fn an_application_goes_to_the_trash_and_comes_back_whole_or_not_at_all() {
 }
 
 #[test]
+fn a_group_whose_port_is_taken_comes_back_together_with_its_application() {
+    let mut cluster = Cluster::new();
+    cluster.group(GroupKind::Keyspace, "shop", 7).unwrap();
+    cluster.edit(Edit::Delete(DELETION)).unwrap();
+    cluster.settle();
+    cluster.group(GroupKind::Keyspace, "other", 7).unwrap();
+    assert!(cluster.edit(Edit::Restore).is_err());
+    cluster.edit(Edit::RestoreWithPorts([(2, 8)].into())).unwrap();
+    assert_eq!(cluster.groups(), [("other", 7), ("shop", 8)]);
+    assert!(cluster.0.auth().applications().named("shop").is_some());
+}
+
+#[test]
+fn an_application_without_logins_needs_level_8() {
+    let mut cluster = Cluster::new();
+    let reserved = Application { id: 2, name: "billing".into(), ..Application::default() };
+    let create = AuthChange::Application(ApplicationChange::Create(reserved));
+    assert_eq!(cluster.auth(create.clone()), refused(Refusal::BadCredential));
+    let identify = LineageChange::Identify { cluster: 1, trash_retention_ms: 0 };
+    cluster.change(DirectoryChange::Lineage(identify)).unwrap();
+    cluster.auth(create).unwrap();
+}
+
+#[test]
 fn a_group_is_either_restored_or_expired() {
     let mut cluster = Cluster::new();
     cluster.group(GroupKind::Keyspace, "a", 7).unwrap();

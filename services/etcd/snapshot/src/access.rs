@@ -2,7 +2,7 @@
 //!
 //! | bucket | content |
 //! |---|---|
-//! | `auth` | whether authentication is on, and the auth revision |
+//! | `auth` | whether authentication is on, the auth revision, and the keyspace's [`Protection`] |
 //! | `authRoles`, `authUsers` | name → `authpb.Role`, `authpb.User`, with the hash of the password |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,41 @@ use crate::tree::{Pages, Tree};
 
 const ENABLED: &[u8] = b"authEnabled";
 const REVISION: &[u8] = b"authRevision";
+/// A further key, which etcd and earlier releases skip.
+const PROTECTION: &[u8] = b"quorateProtection";
+
+/// Whom a keyspace admits unless it has users of its own. A snapshot names that, but cannot bring it along.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Protection {
+    Open = 0,
+    /// The cluster's users.
+    Closed = 1,
+    /// An application, and those who have a right to its keyspace.
+    Application = 2,
+}
+
+/// Checks that a keyspace with this protection would admit no client that the saved one refused.
+///
+/// # Errors
+/// Returns [`SnapshotError::Exposed`] if it would. Also fails if the file cannot be read.
+pub fn check_protection(database: &mut Database, target: Protection) -> Result<(), SnapshotError> {
+    let mut has_users = false;
+    let mut saved = Protection::Open;
+    database.visit_named("auth", "its protection is malformed", &mut |key, value| {
+        match (key, value) {
+            (ENABLED, _) => has_users = value == [1],
+            (PROTECTION, [1]) => saved = Protection::Closed,
+            (PROTECTION, _) => saved = Protection::Application,
+            _ => {}
+        }
+        Some(())
+    })?;
+    match saved {
+        _ if has_users || saved <= target => Ok(()),
+        Protection::Application => Err(SnapshotError::Exposed("belonged to an application")),
+        _ => Err(SnapshotError::Exposed("required the cluster's users")),
+    }
+}
 
 type Roles = BTreeMap<Arc<str>, Vec<Permission>>;
 
@@ -29,9 +64,15 @@ struct UserExtension {
     verifiers: Vec<u8>,
 }
 
-pub fn write_state<W: Write>(auth: &Auth, pages: &mut Pages<W>, bucket: &mut Tree) -> io::Result<()> {
+pub fn write_state<W: Write>(
+    auth: &Auth,
+    protection: Protection,
+    pages: &mut Pages<W>,
+    bucket: &mut Tree,
+) -> io::Result<()> {
     bucket.push(pages, ENABLED, &[auth.is_enabled().into()])?;
-    bucket.push(pages, REVISION, &auth.revision().to_be_bytes())
+    bucket.push(pages, REVISION, &auth.revision().to_be_bytes())?;
+    if protection == Protection::Open { Ok(()) } else { bucket.push(pages, PROTECTION, &[protection as u8]) }
 }
 
 pub fn write_roles<W: Write>(auth: &Auth, pages: &mut Pages<W>, bucket: &mut Tree) -> io::Result<()> {

@@ -21,7 +21,7 @@ use sha2::{Digest, Sha256};
 
 use crate::page::{self, PAGE_BYTES};
 use crate::tree::{Pages, Tree};
-use crate::{SnapshotError, access};
+use crate::{Protection, SnapshotError, access};
 
 /// The number of the first B+tree page in a bbolt file. Pages 0 and 1 are the meta pages.
 const FIRST_PAGE: u64 = 2;
@@ -60,6 +60,7 @@ pub struct Lease {
 pub struct FilePlan {
     root: u64,
     pages: u64,
+    protection: Protection,
 }
 
 impl FilePlan {
@@ -73,10 +74,10 @@ impl FilePlan {
 ///
 /// # Errors
 /// Fails if the state cannot be read.
-pub fn measure(view: &View) -> Result<FilePlan, SnapshotError> {
+pub fn measure(view: &View, protection: Protection) -> Result<FilePlan, SnapshotError> {
     let mut pages = Pages::new(io::sink(), FIRST_PAGE);
-    let root = write_buckets(view, &mut pages)?;
-    Ok(FilePlan { root, pages: pages.next() })
+    let root = write_buckets(view, protection, &mut pages)?;
+    Ok(FilePlan { root, pages: pages.next(), protection })
 }
 
 /// Writes the file's content. Returns the content's SHA-256, which the caller must append to the file.
@@ -87,13 +88,13 @@ pub fn measure(view: &View) -> Result<FilePlan, SnapshotError> {
 pub fn write(view: &View, measured: &FilePlan, out: impl Write) -> Result<[u8; 32], SnapshotError> {
     let mut out = Hashed { out, hash: Sha256::new() };
     for id in 0..FIRST_PAGE {
-        let FilePlan { root, pages } = *measured;
+        let FilePlan { root, pages, .. } = *measured;
         let meta = page::Meta { page_bytes: PAGE_BYTES as u32, root, pages, transaction: id };
         let mut first = meta.encode(id).to_vec();
         first.resize(PAGE_BYTES, 0);
         out.write_all(&first)?;
     }
-    write_buckets(view, &mut Pages::new(&mut out, FIRST_PAGE))?;
+    write_buckets(view, measured.protection, &mut Pages::new(&mut out, FIRST_PAGE))?;
     Ok(out.hash.finalize().into())
 }
 
@@ -115,7 +116,11 @@ impl<W: Write> Write for Hashed<W> {
 }
 
 /// Writes all bbolt buckets (tables). Returns the root page.
-fn write_buckets<W: Write>(view: &View, pages: &mut Pages<W>) -> Result<u64, SnapshotError> {
+fn write_buckets<W: Write>(
+    view: &View,
+    protection: Protection,
+    pages: &mut Pages<W>,
+) -> Result<u64, SnapshotError> {
     let mut root = Tree::default();
     for name in BUCKETS {
         let mut bucket = Tree::default();
@@ -124,7 +129,7 @@ fn write_buckets<W: Write>(view: &View, pages: &mut Pages<W>) -> Result<u64, Sna
             "key" if view.meta().has_revisions() => write_records(view, pages, &mut bucket)?,
             "lease" => write_leases(view, pages, &mut bucket)?,
             "alarm" => write_alarms(view.meta(), pages, &mut bucket)?,
-            "auth" => access::write_state(&view.meta().auth, pages, &mut bucket)?,
+            "auth" => access::write_state(&view.meta().auth, protection, pages, &mut bucket)?,
             "authRoles" => access::write_roles(&view.meta().auth, pages, &mut bucket)?,
             "authUsers" => access::write_users(&view.meta().auth, pages, &mut bucket)?,
             "meta" => write_meta(view.meta(), pages, &mut bucket)?,

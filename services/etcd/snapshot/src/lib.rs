@@ -36,6 +36,7 @@ pub mod load;
 pub mod page;
 pub mod tree;
 
+pub use access::Protection;
 pub use continuation::Continuation;
 pub use export::{FilePlan, measure, write};
 pub use import::{Revisions, read};
@@ -63,6 +64,11 @@ pub enum SnapshotError {
     NoHash { path: PathBuf },
     #[error("{path} does not have the SHA-256 at its end: it is incomplete or damaged; save it again")]
     WrongHash { path: PathBuf },
+    #[error(
+        "the saved keyspace {0}, and its copy would not, so more clients could read it: load it into a keyspace \
+         that does, or add --accept-open-target"
+    )]
+    Exposed(&'static str),
     /// The callback that receives the snapshot's content has failed.
     #[error("the content is not taken")]
     Refused,

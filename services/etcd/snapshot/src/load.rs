@@ -6,9 +6,9 @@ use std::path::Path;
 
 use quorate_kv::{Checksum, Load, Loaded, Record, Revision};
 
-use crate::SnapshotError;
 use crate::database::open_file;
 use crate::import::{read_leases, read_meta, read_records};
+use crate::{Protection, SnapshotError, access};
 
 /// The approximate amount of snapshot data in one load command. A single record may exceed it.
 const SLICE_BYTES: usize = 256 << 10;
@@ -41,13 +41,15 @@ fn bytes(record: &Record) -> usize {
 /// out: they name members of another cluster. `name` is the file's name in error messages.
 ///
 /// # Errors
-/// Fails if the snapshot is damaged, or if `send` fails.
+/// Fails if the snapshot is damaged, if it needs more protection than a given `target`, or if `send` fails.
 pub fn commands(
     snapshot: File,
     name: &Path,
+    target: Option<Protection>,
     send: &mut dyn FnMut(Load) -> Result<(), SnapshotError>,
 ) -> Result<(), SnapshotError> {
     let mut database = open_file(snapshot, name, false)?;
+    target.map_or(Ok(()), |target| access::check_protection(&mut database, target))?;
     let (mut slice, mut checksum) = (Slice::default(), Checksum::default());
     // Begin with a command without records. It discards what an earlier, unfinished load has left.
     send(slice.take())?;

@@ -50,7 +50,7 @@ impl Resources for Topics {
         let streams = streams(cluster)?;
         let catalog = streams.catalog().await.map_err(status_of)?;
         let mut owned = Vec::from_iter(catalog.topics().map(|topic| (topic, false)));
-        owned.extend(catalog.trashed().filter(|(_, it)| it.application == 0).map(|(topic, _)| (topic, true)));
+        owned.extend(catalog.trashed().filter(|(_, it)| it.is_alone()).map(|(topic, _)| (topic, true)));
         owned.retain(|(topic, _)| Resource::Topic.is_owned_by(application, &topic.name));
         let asked = owned.iter().flat_map(|(topic, _)| partitions(topic)).collect();
         let bounds = bounds(&streams, asked).await;

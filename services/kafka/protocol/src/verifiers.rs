@@ -45,7 +45,8 @@ pub(crate) fn stored(auth: &Auth, name: &str) -> Vec<Verifier> {
 fn common_key(auth: &Auth) -> Option<Secret> {
     let passwords = auth.users().filter_map(|(_, it)| Some((it.password_revision, it.password.as_ref()?)));
     let oldest = passwords.filter(|(_, it)| it.0.starts_with(BCRYPT_PREFIX)).min_by_key(|it| it.0);
-    let of_application = || Some(auth.applications().live().next()?.credentials.first()?.secret.clone());
+    let of_application =
+        || auth.applications().live().find_map(|it| Some(it.credentials.first()?.secret.clone()));
     oldest.map(|(_, it)| it.without_verifiers()).or_else(of_application)
 }
 

@@ -81,7 +81,7 @@ impl Resources for Caches {
             let name = original_name(name);
             let is_concerned = application.privilege(Resource::Cache, name).is_some()
                 || application.revoked.iter().any(|grant| grant.covers(Resource::Cache, name));
-            let is_deferred = directory.trash().get(id).is_some_and(|it| it.deletion.application != 0);
+            let is_deferred = directory.trash().get(id).is_some_and(|it| !it.deletion.is_alone());
             if is_concerned
                 && !directory.is_further_shard(*id)
                 && !is_deferred

@@ -40,6 +40,9 @@ enum Action {
         /// keyspace has had the name. Clients that have seen later revisions then miss changes
         #[arg(long)]
         keep_history: bool,
+        /// Load the snapshot although clients that its keyspace refused can then read it
+        #[arg(long, requires = "snapshot")]
+        accept_open_target: bool,
     },
     /// Load an etcd or Quorate snapshot into a keyspace that has never been written to (`default` is allowed)
     Load {
@@ -50,6 +53,9 @@ enum Action {
         /// miss changes
         #[arg(long)]
         keep_history: bool,
+        /// Load the snapshot although clients that its keyspace refused can then read it
+        #[arg(long)]
+        accept_open_target: bool,
     },
     /// List all keyspaces except `default`
     List,
@@ -120,6 +126,7 @@ async fn create(
     context: &Context,
     request: pb::KeyspaceCreateRequest,
     snapshot: Option<PathBuf>,
+    may_open: bool,
 ) -> Result<(), ClientError> {
     let file = snapshot.as_deref().map(load::open).transpose()?;
     if file.is_some() && !request.keep_history {
@@ -128,7 +135,8 @@ async fn create(
     let name = &request.name;
     let mut created = context.client.write(&request).await?.keyspace;
     if let Some(file) = file {
-        let loaded = load::file(&context.client.with_keyspace(name)?, file, request.keep_history).await;
+        let loaded =
+            load::file(&context.client.with_keyspace(name)?, file, request.keep_history, may_open).await;
         let why = || format!("the keyspace {name} is there, and empty: see `quorate keyspace load`");
         loaded.map_err(|error| ClientError::Explained(Box::new(error), why()))?;
         created = Some(find(context, name).await?);
@@ -141,17 +149,17 @@ impl Keyspaces {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = &context.client;
         match self.action {
-            Action::Create { name, settings, snapshot, keep_history } => {
+            Action::Create { name, settings, snapshot, keep_history, accept_open_target } => {
                 let request = pb::KeyspaceCreateRequest { name, settings: settings.over(None), keep_history };
-                create(context, request, snapshot).await
+                create(context, request, snapshot, accept_open_target).await
             }
-            Action::Load { name, file, keep_history } => {
+            Action::Load { name, file, keep_history, accept_open_target } => {
                 let file = load::open(&file)?;
                 let client = client.with_keyspace(&name)?;
                 if !keep_history {
                     load::check_level(&client).await?;
                 }
-                let revision = load::file(&client, file, keep_history).await?;
+                let revision = load::file(&client, file, keep_history, accept_open_target).await?;
                 let text = format!("Keyspace {name} loaded, at revision {revision}\n");
                 context.output.show(&json!({ "name": name, "revision": revision }), text)
             }

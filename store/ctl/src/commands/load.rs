@@ -49,15 +49,23 @@ pub(super) fn open(path: &Path) -> Result<Snapshot, ClientError> {
 /// Fails unless every member skips revisions when it loads a snapshot. Any of them may get the call, and a
 /// keyspace can be loaded only once.
 pub(super) async fn check_level(client: &Client) -> Result<(), ClientError> {
+    match level(client).await? {
+        levels::LINEAGE.. => Ok(()),
+        level => Err(too_low(level, "--keep-history")),
+    }
+}
+
+/// Returns the cluster's level, once a new cluster has reached level 8.
+pub(super) async fn level(client: &Client) -> Result<u32, ClientError> {
     let client = client.without_end();
     let begun = Instant::now();
     loop {
         let status = client.read(&StatusRequest {}).await?;
-        if status.level >= levels::LINEAGE {
-            return Ok(());
-        }
-        if status.max_level < levels::LINEAGE || begun.elapsed() > LEVEL_TIMEOUT {
-            return Err(too_low(status.level, "--keep-history"));
+        if status.level >= levels::LINEAGE
+            || status.max_level < levels::LINEAGE
+            || begun.elapsed() > LEVEL_TIMEOUT
+        {
+            return Ok(status.level);
         }
         tokio::time::sleep(LEVEL_INTERVAL).await;
     }
@@ -77,9 +85,10 @@ pub(super) async fn file(
     client: &Client,
     snapshot: Snapshot,
     keep_history: bool,
+    may_open: bool,
 ) -> Result<i64, ClientError> {
     let Snapshot { mut file, path } = snapshot;
-    let mut load = Load::begin(client, keep_history).await?;
+    let mut load = Load::begin(client, keep_history, may_open).await?;
     let mut buffer = vec![0; BLOB_BYTES];
     loop {
         let read = file.read(&mut buffer);
@@ -91,11 +100,15 @@ pub(super) async fn file(
 }
 
 impl Load {
-    pub(super) async fn begin(client: &Client, keep_history: bool) -> Result<Load, ClientError> {
+    pub(super) async fn begin(
+        client: &Client,
+        keep_history: bool,
+        may_open: bool,
+    ) -> Result<Load, ClientError> {
         let connection = client.connect().await?;
-        let responses =
-            connection.converse(&pb::KeyspaceLoadRequest { blob: Bytes::new(), keep_history }).await;
-        let responses = responses.map_err(|status| connection.refused(&status))?;
+        let first =
+            pb::KeyspaceLoadRequest { blob: Bytes::new(), keep_history, accept_open_target: may_open };
+        let responses = connection.converse(&first).await.map_err(|status| connection.refused(&status))?;
         Ok(Load { connection, responses, sent: 0, reported: Instant::now(), is_refused: false })
     }
 

@@ -31,7 +31,8 @@ enum Action {
         /// Move what has the name now to the trash; not for applications
         #[arg(long)]
         replace: bool,
-        /// Let the application own what has been created under its prefixes since its deletion
+        /// Accept a change of owner: the item returns to another application than it had, or to none; or the
+        /// application owns what has been created under its prefixes since its deletion
         #[arg(long)]
         adopt: bool,
         /// Give the keyspace or cache another port than it had

@@ -36,6 +36,7 @@ pub fn quota(message: Option<pb::ApplicationQuota>) -> Quota {
 pub fn describe(application: &Application) -> pb::Application {
     let Quota { bytes, partitions, buckets, connections, rate } = application.quota;
     let state = match application.phase {
+        Phase::Creating | Phase::Ready if application.is_reserved() => "restoring",
         Phase::Creating => "creating",
         Phase::Ready => "ready",
         Phase::Changing => "changing",
@@ -54,6 +55,7 @@ pub fn describe(application: &Application) -> pb::Application {
         grants: application.grants.iter().map(grant).collect(),
         quota: Some(pb::ApplicationQuota { bytes, partitions, buckets, connections, rate }),
         full: application.is_full,
+        id: application.id,
     }
 }
 

@@ -109,6 +109,9 @@ fn is_full(application: &Application, usage: &[pb::ResourceUsage]) -> bool {
 
 pub fn warning(application: &Application) -> Option<String> {
     let state = match application.phase {
+        Phase::Creating | Phase::Ready if application.is_reserved() => {
+            "is incomplete: repeat `quorate restore`"
+        }
         Phase::Creating => "is incomplete: repeat `quorate app create`",
         Phase::Changing | Phase::Deleting(_) | Phase::Restoring => {
             "has a change that is not in force everywhere"

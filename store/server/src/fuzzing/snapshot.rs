@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use parking_lot::Mutex;
 use quorate_kv::{KeyValue, Meta, Record, Revision, Storage};
 use quorate_snapshot::page::{self, PAGE_BYTES};
-use quorate_snapshot::{Revisions, measure, read, write};
+use quorate_snapshot::{Protection, Revisions, measure, read, write};
 use quorate_storage::{Options, StorageBackend, Store};
 
 /// One store for all inputs, because creating a store takes longer than reading a file. The loaded data stay
@@ -72,7 +72,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         store.checkpoint(false).expect("a checkpoint");
         let view = store.view().expect("a view");
         let mut file = Vec::new();
-        write(&view, &measure(&view).expect("a measure"), &mut file).expect("a snapshot");
+        write(&view, &measure(&view, Protection::Open).expect("a measure"), &mut file).expect("a snapshot");
         file.chunks(PAGE_BYTES).flat_map(without_zeros).collect()
     };
     vec![seed(3), seed(5000)]

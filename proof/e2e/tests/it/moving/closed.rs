@@ -2,7 +2,7 @@
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
-use quorate_harness::{Cluster, Process, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, Process, TIMEOUT, raw, wait_until};
 
 use crate::common::{quorate, setup, start};
 
@@ -61,8 +61,13 @@ async fn a_moved_source_is_reopened_only_on_request() {
     }
     assert!(!old.ok(0, &words("alarm list")).contains("NOSPACE"));
     assert_fails(&old.run(&[0], &words("put k stray")), "corrupt cluster");
+    let revision_of_put = async |cluster: &Cluster| {
+        cluster.raw(0).call(raw::put("token", "")).await.expect("a put").header.expect("a header").revision
+    };
+    let issued = revision_of_put(&new).await;
     old.ok(0, &words("alarm disarm --reopen"));
     assert_eq!(old.ok(0, &words("get k")), "k\nold\n");
+    assert!(revision_of_put(&old).await > issued, "a fencing token is used twice");
 }
 
 #[test]
@@ -113,4 +118,56 @@ fn no_copy_is_more_open_than_its_original_unless_that_is_accepted() {
     {
         assert!(output.status.success(), "{output:?}");
     }
+}
+
+#[test]
+fn a_snapshot_is_loaded_with_less_protection_only_on_request() {
+    let [closed, open] = [0, 1].map(|_| Cluster::start(setup(1).flag("--bcrypt-cost=4")));
+    let run = |cluster: &Cluster, line: &str| cluster.run(&[0], &words(&format!("{line} {ROOT}")));
+    let ok = |cluster: &Cluster, line: &str| cluster.ok(0, &words(&format!("{line} {ROOT}")));
+    closed.ok(0, &words("user add root:word"));
+    closed.ok(0, &words("auth enable"));
+    ok(&closed, "app create shop --cache-memory=0");
+    ok(&closed, "keyspace create plain");
+    let [shop, plain] = ["shop", "plain"].map(|keyspace| {
+        let file = closed.home().join(keyspace).display().to_string();
+        closed.retry(&[0], &["put", "k", "secret", "--keyspace", keyspace, ROOT], TIMEOUT);
+        ok(&closed, &format!("snapshot save {file} --keyspace={keyspace}"));
+        file
+    });
+    for (target, file, why) in
+        [(&closed, &shop, "belonged to an application"), (&open, &plain, "cluster's users")]
+    {
+        assert_fails(&run(target, &format!("keyspace create copy --snapshot={file}")), why);
+        assert_fails(&run(target, &format!("keyspace load copy {file}")), why);
+        assert_eq!(ok(target, "get k --keyspace=copy"), "");
+        ok(target, &format!("keyspace load copy {file} --accept-open-target"));
+    }
+    ok(&closed, &format!("keyspace create alike --snapshot={plain}"));
+    ok(&closed, "app create billing --cache-memory=0");
+    ok(&closed, &format!("keyspace load billing {shop}"));
+
+    let founded = Cluster::prepare(setup(1));
+    assert_fails(&founded.restore(0, plain.as_ref(), &[]), "--accept-open-target");
+    assert!(founded.restore(0, plain.as_ref(), &["--accept-open-target"]).status.success());
+}
+
+#[test]
+fn follow_ends_when_its_source_becomes_more_protected_than_its_target() {
+    let [old, new] = [0, 1].map(|_| Cluster::start(setup(1).flag("--bcrypt-cost=4")));
+    let ok = |cluster: &Cluster, line: &str| cluster.ok(0, &words(&format!("{line} {ROOT}")));
+    for (cluster, keyspace) in [(&old, "shop"), (&new, "copy")] {
+        cluster.ok(0, &words("user add root:word"));
+        cluster.ok(0, &words("auth enable"));
+        ok(cluster, &format!("keyspace create {keyspace} --keep-history"));
+    }
+    ok(&old, "put k public --keyspace=shop");
+    let [from, to] = [&old, &new].map(|cluster| cluster.endpoint(0));
+    let line = format!("follow --from {from} --from-keyspace=shop --to {to} --to-keyspace=copy {ROOT}");
+    let mut follow = Process::start(quorate().args(words(&line)));
+    follow.says("has caught up");
+    ok(&old, "app create shop --adopt --cache-memory=0");
+    old.retry(&[0], &["put", "k", "secret", "--keyspace=shop", ROOT], TIMEOUT);
+    follow.ends_with(1, &["belongs to an application"]);
+    assert_eq!(ok(&new, "get k --keyspace=copy --consistency=any"), "k\npublic\n");
 }

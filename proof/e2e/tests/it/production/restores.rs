@@ -1,9 +1,10 @@
-//! No restore brings a withdrawn right back unannounced.
+//! No restore brings a withdrawn right back unannounced, or gives data to another owner unasked.
 
 use quorate_harness::process::output;
 
 use super::application::{App, KINDS, Kind};
 use super::machine::{Machine, cluster};
+use super::{assert_fails, retry};
 
 /// Returns what a restore says besides its result.
 fn restore(machine: &Machine, line: &str) -> String {
@@ -63,4 +64,78 @@ fn an_application_that_went_to_the_trash_before_the_run_lends_it_no_secret() {
     let restored = App::parse(&machine.ok("app env shop"));
     restored.assert_has(&KINDS, &["saved"]);
     present.assert_has(&[Kind::Bucket], &["saved"]);
+}
+
+#[test]
+fn an_unfinished_restore_opens_an_application_to_nobody_and_can_be_completed() {
+    let [machine] = cluster("");
+    let folder = machine.path("backups");
+    let shop = machine.create_app("shop");
+    shop.write_all("saved");
+    for line in [
+        "user add ann:word",
+        "role add all",
+        "role grant-permission all read a --from-key",
+        "user grant-role ann all",
+        "files bucket create shop-beyond-quota",
+        "app set shop --buckets 1",
+    ] {
+        machine.ok(line);
+    }
+    let run = machine.json(&format!("backup {folder}"))["run"].clone();
+    let file = format!("{folder}/runs/{}/cache-shop.journal", run.as_str().expect("a name"));
+    let hidden = machine.path("hidden");
+    let from_backup = format!("restore {folder} --only app/shop");
+    let interrupt = || {
+        machine.ok("app delete shop");
+        machine.ok("trash empty --all");
+        std::fs::rename(&file, &hidden).expect("renamed");
+        assert_fails(machine.run(&from_backup), "it waits for cache shop");
+        std::fs::rename(&hidden, &file).expect("renamed");
+    };
+
+    interrupt();
+    assert!(machine.ok("get saved --keyspace shop").contains("saved"));
+    let ann = shop.with_login("ann", "word");
+    let session = retry(|| ann.etcd());
+    let read = session.call("Range", serde_json::json!({ "key": super::calls::encode("saved") }));
+    assert_fails(read, &Kind::Keyspace.denial());
+    assert_eq!(KINDS.map(|kind| shop.read(kind).is_ok()), [false; 5]);
+    for line in ["app env shop", "app rotate shop", "app create shop"] {
+        assert_fails(machine.run(line), "is unfinished");
+    }
+    machine.ok(&from_backup);
+    shop.assert_has(&KINDS, &["saved"]);
+    assert_eq!(machine.json("app show shop")["quota"]["buckets"], 1);
+
+    interrupt();
+    let anew = App::parse(&machine.ok("app create shop --adopt"));
+    anew.assert_has(&[Kind::Keyspace, Kind::Bucket], &["saved"]);
+    anew.assert_has(&[Kind::Cache], &[]);
+}
+
+#[test]
+fn a_saved_part_changes_its_owner_only_on_request() {
+    let [machine] = cluster("");
+    let folder = machine.path("backups");
+    machine.create_app("shop").write_all("saved");
+    machine.ok("files bucket create plain");
+    for line in [&format!("backup {folder}"), "app rotate shop", "app rotate shop --finish"] {
+        machine.ok(line);
+    }
+    let restore = |flags: &str| machine.run(&format!("restore {folder} {flags}"));
+    restore("--only bucket/shop --as shop-before").expect("it is the same application");
+    assert_fails(restore("--only bucket/plain --as shop-plain"), "--adopt");
+
+    machine.ok("app delete shop");
+    machine.ok("keyspace create shop");
+    assert_fails(restore("--only app/shop"), "would own keyspace/shop");
+    machine.ok("keyspace delete shop");
+    let other = machine.create_app("shop");
+    for flags in ["--only bucket/shop", "--only topic/shop.orders --as shop.before", ""] {
+        assert_fails(restore(flags), "--adopt");
+    }
+    other.assert_has(&KINDS, &[]);
+    restore("--only bucket/shop --adopt").expect("it is asked for");
+    other.assert_has(&[Kind::Bucket], &["saved"]);
 }

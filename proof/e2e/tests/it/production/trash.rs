@@ -67,6 +67,34 @@ fn a_name_or_port_that_is_in_use_again_needs_a_flag() {
 }
 
 #[test]
+fn an_item_changes_its_owner_only_on_request() {
+    let [machine] = cluster("");
+    let old = machine.create_app("shop");
+    old.write_all("old");
+    for line in ["keyspace delete shop", "cache delete shop", "vhost delete shop"] {
+        machine.ok(line);
+    }
+    old.delete_topic().expect("deleted");
+    for line in ["app delete shop", "trash empty app/shop", "keyspace create plain", "keyspace delete plain"]
+    {
+        machine.ok(line);
+    }
+    let restore = |kind, flags: &str| machine.run(&format!("trash restore {} {flags}", old.resource(kind)));
+    for kind in DELETABLE {
+        assert_fails(restore(kind, ""), "no application would own it");
+    }
+    let new = machine.create_app("shop");
+    for kind in DELETABLE {
+        assert_fails(restore(kind, "--replace"), "the present application shop would own it");
+    }
+    new.assert_has(&DELETABLE, &[]);
+    restore(Kind::Topic, "--replace --adopt").expect("it is asked for");
+    new.assert_has(&[Kind::Topic], &["old"]);
+    machine.ok("app create plain --cache-memory 0");
+    assert_fails(machine.run("trash restore keyspace/plain --replace"), "belonged to no application");
+}
+
+#[test]
 fn an_application_inherits_nothing_from_a_deleted_one_and_object_lock_keeps_it() {
     let [machine] = cluster("");
     let old = machine.create_app("shop");

@@ -142,6 +142,8 @@ fn the_backup_before_an_upgrade_is_restored_by_both_releases() {
     let (mut source, billing) = start(&old, 1);
     let folder = directory.path().join("backups");
     assert!(is_allowed(&source, "root", &format!("backup {}", folder.display())));
+    let part = directory.path().join("part").display().to_string();
+    as_root(&source, &format!("backup {part} --only topic/orders"));
     source.kill(0);
     let restore = |setup| {
         let target = Cluster::start(with_services(setup));
@@ -150,7 +152,13 @@ fn the_backup_before_an_upgrade_is_restored_by_both_releases() {
         as_root(&target, &format!("restore {}", folder.display()));
         target
     };
-    assert_rights(&restore(setup(1)), &billing, true);
+    let target = restore(setup(1));
+    assert_rights(&target, &billing, true);
+    // Such a run does not name the owners.
+    let output = target.run(&[0], &["restore", &part, "--only=topic/orders", "--as=copy", "--user=root:p"]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("--accept-open-target"), "{output:?}");
+    as_root(&target, &format!("restore {part} --only=topic/orders --as=copy --accept-open-target"));
+    drop(target);
     let target = restore(Setup { level: Some(release.level), ..Setup::new(old, 1) });
     assert_eq!(kafka(&target, &billing[0], &billing[1]).committed(GROUP, "orders", 1), 1);
 }

@@ -88,7 +88,7 @@ pub async fn restore(
         bump.ok_or_else(|| Status::invalid_argument("quorate: a revision can rise by 2^60 at most"))?;
     let revisions = Continuation::new(first.keep_history, bump);
     let parts = futures_util::stream::iter([Ok(first)]).chain(parts).map_ok(|part| part.blob).boxed();
-    Ok(load::spawn(keyspace, Principal::Node, parts, IfWritten::Compare, revisions))
+    Ok(load::spawn(keyspace, Principal::Node, parts, IfWritten::Compare, revisions, true))
 }
 
 /// Checks that the keyspace has the same content as `snapshot`, and returns the keyspace's revision. Its
@@ -99,7 +99,7 @@ pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64,
     let mut missing = BTreeSet::new();
     // The number of the keyspace's present keys that the snapshot has.
     let mut found = 0;
-    let compared = quorate_snapshot::commands(snapshot, Path::new("what was sent"), &mut |load| {
+    let compared = quorate_snapshot::commands(snapshot, Path::new("what was sent"), None, &mut |load| {
         let state = keyspace.state.read();
         let is_same = match load {
             Load::Records { records, .. } => records.iter().all(|(revision, record)| {

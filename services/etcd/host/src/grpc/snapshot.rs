@@ -78,7 +78,7 @@ fn send(
         return Ok(());
     }
     quorate_snapshot::access::warning(group.state.read().auth()).inspect(|it| tracing::warn!("{it}"));
-    let measured = measure(&view)?;
+    let measured = measure(&view, group.protection())?;
     let left = measured.bytes();
     let blob = Vec::with_capacity(BLOB_BYTES);
     let mut blobs = Blobs { messages, recheck: &recheck, runtime: &group.node.runtime, left, blob };

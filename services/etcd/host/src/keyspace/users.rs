@@ -20,9 +20,11 @@ use std::sync::atomic::Ordering;
 
 use quorate_api::ApiError;
 use quorate_kv::{Auth, Error, Principal};
+use quorate_node::replica::ticks;
+use quorate_snapshot::Protection;
 
 use super::KeyspaceReplica;
-use super::authenticator::Credentials;
+use super::authenticator::{Credentials, Moment};
 
 /// The users against which a keyspace currently checks its callers: none, its own, or the cluster's.
 pub enum Users<'k> {
@@ -84,7 +86,19 @@ pub fn in_default_keyspace(principal: &Principal) -> Result<Principal, ApiError>
     }
 }
 
+/// Reads the clock by which tokens expire. It goes on while the machine is suspended.
+pub fn token_clock_ms() -> u64 {
+    ticks::now().as_millis() as u64
+}
+
 impl KeyspaceReplica {
+    /// Reads the clocks for tokens. Their date is the cluster's time, if this member knows it.
+    pub fn moment(&self) -> Moment {
+        let time = self.cluster.volumes().and_then(|access| access.volumes.time());
+        let unix_ms = time.map_or_else(ticks::wall_us, |time| time.stamp_us) / 1000;
+        Moment { now_ms: token_clock_ms(), unix_ms, has_caught_up: self.replica.has_caught_up() }
+    }
+
     /// Returns true if, as far as this member knows, keyspaces without users of their own are closed: they
     /// require the cluster's users.
     pub fn is_cluster_closed(&self) -> bool {
@@ -94,6 +108,16 @@ impl KeyspaceReplica {
     /// If this keyspace is closed, returns the default keyspace, against whose users it checks its callers.
     pub fn closed_by(&self) -> Option<&Arc<KeyspaceReplica>> {
         self.default_keyspace().filter(|_| self.is_cluster_closed() && !self.authenticator.is_enabled())
+    }
+
+    pub fn protection(&self) -> Protection {
+        match self.default_keyspace().filter(|_| self.is_cluster_closed()).zip(self.name()) {
+            Some((by, name)) if by.authenticator.auth().applications().named(name).is_some() => {
+                Protection::Application
+            }
+            Some(_) => Protection::Closed,
+            None => Protection::Open,
+        }
     }
 
     /// Returns the keyspace that issues the tokens for this one: the default one if this one is closed.
@@ -148,12 +172,14 @@ impl KeyspaceReplica {
     pub fn identify<'c>(&self, credentials: impl FnOnce() -> Credentials<'c>) -> Result<Principal, ApiError> {
         match self.closed_by() {
             _ if self.is_trashed() => Err(ApiError::KeyspaceNotFound),
-            Some(default) => Ok(match default.authenticator.identify(credentials(), self.node.now_ms())? {
-                Principal::User { name, revision } => Principal::ClusterUser { name, revision },
-                other => other,
-            }),
+            Some(default) => {
+                Ok(match default.authenticator.identify(credentials(), None, token_clock_ms())? {
+                    Principal::User { name, revision } => Principal::ClusterUser { name, revision },
+                    other => other,
+                })
+            }
             None if self.authenticator.is_enabled() => {
-                self.authenticator.identify(credentials(), self.node.now_ms())
+                self.authenticator.identify(credentials(), self.name(), token_clock_ms())
             }
             None => Ok(Principal::Anonymous),
         }

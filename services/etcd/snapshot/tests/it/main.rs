@@ -12,7 +12,7 @@ use quorate_kv::{
     Alarm, AlarmKind, Auth, KeyRange, KeyValue, Maintenance, Meta, Permission, PermissionKind, ROOT, Record,
     Revision, Secret, Storage, User,
 };
-use quorate_snapshot::{Revisions, SnapshotError, measure, read, write};
+use quorate_snapshot::{Protection, Revisions, SnapshotError, measure, read, write};
 use quorate_storage::{Options, Store};
 use tempfile::TempDir;
 
@@ -58,7 +58,7 @@ fn fill(store: &mut Store, records: &[(Revision, Record)], leases: &[(i64, i64)]
 
 fn save(store: &Store, path: &Path) {
     let view = store.view().expect("a view");
-    let measured = measure(&view).expect("a measure");
+    let measured = measure(&view, Protection::Open).expect("a measure");
     let mut file = fs::File::create(path).expect("a file");
     let hash = write(&view, &measured, &mut file).expect("a snapshot");
     assert_eq!(file.metadata().expect("a length").len(), measured.bytes(), "as announced");

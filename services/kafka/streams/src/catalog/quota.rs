@@ -22,7 +22,7 @@ impl Catalog {
     pub fn partitions_of(&self, owner: &str) -> u32 {
         let kept = self.topics.values().filter(|entry| !entry.is_deleted).map(|entry| &entry.topic);
         kept.filter(|topic| Resource::Topic.is_owned_by(owner, &topic.name))
-            .filter(|topic| self.deletion(topic.id).is_none_or(|it| it.application == 0))
+            .filter(|topic| self.deletion(topic.id).is_none_or(|it| it.is_alone()))
             .fold(0, |sum, topic| sum.saturating_add(topic.partitions))
     }
 

@@ -3,7 +3,8 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorate_kv::Deletion;
+use quorate_kv::application::Resource;
+use quorate_kv::{Deletion, levels};
 
 use super::Streams;
 use super::routing::Shard;
@@ -27,7 +28,7 @@ impl Streams {
         topics: &[TopicId],
         deletion: Deletion,
     ) -> Result<(), Error> {
-        let results = self.begin_trashing(seen, topics, deletion).await;
+        let results = self.begin_trashing(seen, topics, |_| deletion).await;
         self.finish_current().await?;
         results.into_iter().filter(|result| *result != Err(Error::NoSuchTopic)).collect()
     }
@@ -70,7 +71,13 @@ impl Streams {
         let deleted_ms = self.volumes.stamp_ms().await?;
         let expires_ms = deleted_ms.saturating_add(retention_ms);
         let deletion = Deletion { deleted_ms, expires_ms, application: 0 };
-        let results = self.begin_trashing(&seen, topics, deletion).await;
+        let applications = self.host.applications();
+        let has_owners = self.volumes.host().level() >= levels::OWNERS;
+        let deletion_of = |id| match seen.by_id(id).filter(|_| has_owners) {
+            Some(topic) => deletion.with_owner(applications.owner_id(Resource::Topic, &topic.name)),
+            None => deletion,
+        };
+        let results = self.begin_trashing(&seen, topics, deletion_of).await;
         // A topic that has been restored since `seen` was absent at some moment of this call.
         let as_absent = |error| if error == Error::TopicExists { Error::NoSuchTopic } else { error };
         Ok(results.into_iter().map(|result| result.map_err(as_absent)).collect())
@@ -80,10 +87,13 @@ impl Streams {
         &self,
         seen: &Catalog,
         topics: &[TopicId],
-        deletion: Deletion,
+        deletion_of: impl Fn(TopicId) -> Deletion,
     ) -> Vec<Result<(), Error>> {
-        let delete =
-            |&topic: &TopicId| TrashChange::Delete { topic, version: seen.fence(topic).version, deletion };
+        let delete = |&topic: &TopicId| TrashChange::Delete {
+            topic,
+            version: seen.fence(topic).version,
+            deletion: deletion_of(topic),
+        };
         self.change_trash(topics.iter().map(delete).collect()).await
     }
 
