@@ -89,3 +89,6 @@ pub mod proto {
 
 /// The member id in the alarm `CORRUPT` with which `quorate follow` closes a store: "moved" in ASCII.
 pub const MOVED: u64 = 0x6d_6f76_6564;
+
+/// The member id in the alarm `CORRUPT` with which `quorate follow` closes its target.
+pub const FOLLOWING: u64 = quorate_kv::Alarm::FOLLOWING.member;

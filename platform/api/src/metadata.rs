@@ -5,6 +5,9 @@
 /// unavailable.
 pub const FORCE: &str = "quorate-force";
 
+/// A request with this key that clears an alarm first skips the revisions that another cluster may have used.
+pub const SKIP_REVISIONS: &str = "quorate-skip-revisions";
+
 /// Carries the detailed reason for an error, in UTF-8, if the error's message must be one of etcd's fixed
 /// texts.
 pub const REASON: &str = "quorate-reason-bin";

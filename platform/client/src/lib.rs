@@ -170,6 +170,11 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Returns a connection whose calls set this key of the metadata to `true`.
+    pub fn with_flag(&self, name: &'static str) -> Connection {
+        Connection { raw: self.raw.with(name, "true"), ..self.clone() }
+    }
+
     /// Returns the names and values of the metadata that is sent with each call.
     pub fn metadata(&self) -> Vec<(&'static str, String)> {
         let entry = |name| Some((name, self.raw.metadata.get(name)?.to_str().ok()?.to_owned()));

@@ -31,6 +31,12 @@ pub struct Alarm {
     pub member: u64,
 }
 
+impl Alarm {
+    /// Closes the target of `quorate follow` to all but that command. The id is "follow" in ASCII. Requires
+    /// level 8.
+    pub const FOLLOWING: Alarm = Alarm { kind: AlarmKind::Corrupt, member: 0x666f_6c6c_6f77 };
+}
+
 /// Raises or clears an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AlarmChange {

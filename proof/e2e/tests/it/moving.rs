@@ -8,11 +8,12 @@ mod limits;
 mod long;
 mod refusals;
 mod silent;
+mod target;
 
 use std::time::{Duration, Instant};
 
-use etcd_client::{LeaseGrantOptions, PutOptions, Txn, TxnOp};
-use quorate_api::proto::etcdserverpb::StatusResponse;
+use etcd_client::{GetOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp};
+use quorate_api::proto::etcdserverpb::{LeaseLeasesRequest, StatusResponse};
 use quorate_harness::cluster::connect;
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::{Cluster, Process, TIMEOUT, raw, wait_until};
@@ -43,11 +44,17 @@ async fn keep_alive(mut place: watch::Receiver<String>) {
             };
             match renew.await {
                 Ok(answer) => assert_eq!(answer.expect("an answer").ttl(), 5, "the lease is there, at {at}"),
-                Err(error) => assert!(error.to_string().contains("corrupt cluster"), "{error}"),
+                Err(error) => assert_moved(&error, &place),
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     }
+}
+
+/// Asserts that a cluster is closed, or that the client was sent away from it before it stopped.
+fn assert_moved(error: &etcd_client::Error, place: &watch::Receiver<String>) {
+    let has_left = place.has_changed().expect("the test goes on");
+    assert!(has_left || error.to_string().contains("corrupt cluster"), "{error}");
 }
 
 /// Grants the lease [`KEPT`]. It expires in five seconds, so [`keep_alive`] must be started right away.
@@ -114,8 +121,9 @@ async fn revision(endpoint: &str) -> i64 {
 
 /// Returns the ids of the leases.
 async fn leases(endpoint: &str) -> Vec<i64> {
-    let leases = connect(endpoint).await.leases().await.expect("leases");
-    let mut ids: Vec<i64> = leases.leases().iter().map(|lease| lease.id()).collect();
+    let forced = raw::at(endpoint).with(quorate_api::metadata::FORCE, "true");
+    let leases = forced.call(LeaseLeasesRequest {}).await.expect("leases").leases;
+    let mut ids: Vec<i64> = leases.iter().map(|lease| lease.id).collect();
     ids.sort_unstable();
     ids
 }
@@ -159,7 +167,7 @@ async fn unusual_changes(endpoint: &str) {
 /// the test switches to the target, and back to the source.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_comes_along_and_back() {
-    let mut old = start(1);
+    let old = start(1);
     let mut new = start(3);
     let (from, to) = (old.endpoint(0), new.endpoint(0));
     fill(&from, 500).await;
@@ -183,8 +191,6 @@ async fn every_change_comes_along_and_back() {
     let closed = connect(&from).await.delete("many/", None).await.expect_err("it is closed").to_string();
     assert!(closed.contains("corrupt cluster"), "{closed}");
     connect(&to).await.put("new", "", None).await.expect("put");
-    old.stop(0);
-    old.restart(0);
     ok(&["follow", "--from", &to, "--to", &from, "--switch"]);
     level(&to, &from).await;
     connect(&from).await.put("it goes on", "", None).await.expect("put");
@@ -209,7 +215,8 @@ async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     keeper.await.expect("it was there");
     wait_until!(leases(&to).await == [8], Duration::from_secs(20), "the lease is still at the target");
     level(&from, &to).await;
-    assert_eq!(connect(&to).await.get("kept", None).await.expect("get").count(), 0);
+    let stale = Some(GetOptions::new().with_serializable());
+    assert_eq!(connect(&to).await.get("kept", stale).await.expect("get").count(), 0);
     follower.stop();
 }
 
@@ -273,7 +280,7 @@ async fn what_cannot_come_along_is_said() {
     let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
     let from = cluster.endpoint(0);
     fill(&from, 100).await;
-    let ports = free_ports(3);
+    let ports = free_ports(2);
     let target = |number: u16| {
         let port = ports + number;
         let (name, port) = (format!("t{number}"), port.to_string());
@@ -296,22 +303,13 @@ async fn what_cannot_come_along_is_said() {
     let said = switch(&other);
     assert!(said.contains("another history") && said.contains("k/0000"), "{said}");
 
-    // Another client writes to the keyspace into which `quorate follow` copies.
-    let shared = target(1);
-    let follower = Follower::start(&from, &shared);
-    connect(&shared).await.put("mine", "", None).await.expect("put");
-    connect(&from).await.put("k", "", None).await.expect("put");
-    follower.fails("somebody else writes to the target");
-
-    // `quorate follow --switch` is refused because a user was added at the source. Then that user is added at
-    // the target too.
-    let to = target(2);
+    // `quorate follow --switch` is refused because a user was added at the source.
+    let to = target(1);
     Follower::start(&from, &to).stop();
     connect(&from).await.user_add("late", "secret", None).await.expect("a user");
     let said = switch(&to);
     assert!(said.contains("users or roles have changed"), "{said}");
     connect(&from).await.put("it is open", "", None).await.expect("put");
-    connect(&to).await.user_add("late", "secret", None).await.expect("a user");
 
     // The source has compacted changes that the target lacks.
     let last = connect(&from).await.put("compacted", "", None).await.expect("put");
@@ -372,7 +370,7 @@ async fn an_interrupted_move_opens_the_source_again() {
         // `quorate follow --switch` ended before the interrupt, so the source is closed to writes. Reopen it,
         // and try again.
         refused(&["put", "key", "again", "--endpoints", &from], 1);
-        ok(&["alarm", "disarm", "--reopen", "--endpoints", &from]);
+        ok(&["alarm", "disarm", "--reopen", "--keep-history", "--endpoints", &from]);
     }
     panic!("no move was interrupted");
 }

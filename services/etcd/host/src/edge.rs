@@ -23,7 +23,6 @@ pub mod http1;
 pub mod metrics;
 pub mod port_kind;
 mod relay;
-mod reply;
 pub mod routing;
 mod tenancy;
 mod websocket;

@@ -239,6 +239,7 @@ impl Service for EtcdService {
             refusals.groups.extend(keyspace.maintenance().alarms.keys().map(|alarm| match alarm.kind {
                 AlarmKind::NoSpace => (id, Cause::NoSpace),
                 AlarmKind::Corrupt if alarm.member == quorate_api::MOVED => (id, Cause::Moved),
+                AlarmKind::Corrupt if alarm.member == quorate_api::FOLLOWING => (id, Cause::Importing),
                 AlarmKind::Corrupt => (id, Cause::Corrupt),
             }));
         }

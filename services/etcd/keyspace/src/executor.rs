@@ -10,7 +10,7 @@ use quorate_commit::{InDoubt, Record, SiteId};
 use quorate_group::commits::decode_record;
 use quorate_group::{Context, GroupId, Kind, Replicated};
 use quorate_kv::{
-    AlarmKind, Auth, Command, Error, Event, Load, Outcome, Principal, Storage, revision_after_loss,
+    Alarm, AlarmKind, Auth, Command, Error, Event, Load, Outcome, Principal, Storage, revision_after_loss,
 };
 use quorate_protocol::codec::Malformed;
 use quorate_protocol::{Levels, Violation};
@@ -121,6 +121,12 @@ impl<S: Storage> Executor<S> {
             (Command::Load(load), Ok(_)) if matches!(**load, Load::Finish(_)) => {
                 state.leases().for_each(|(id, ttl)| self.lessor.granted(id, ttl, now_ms));
                 context.outputs.push(Output::Loaded(state.revision()));
+            }
+            // The clients have renewed their leases at the source until now.
+            (Command::Alarm(change), Ok(Outcome::Alarm { was_active }))
+                if change.alarm == Alarm::FOLLOWING && (change.raise || *was_active) =>
+            {
+                state.leases().for_each(|(id, ttl)| self.lessor.granted(id, ttl, now_ms));
             }
             (&Command::SkipRevisions { to, .. }, Ok(_)) if state.revision() == to => {
                 context.outputs.push(Output::Loaded(to))

@@ -8,7 +8,9 @@
 //! alarm is replicated: the whole group stops growing, and operators see why. If the member that raised an
 //! alarm no longer has a replica, the other members clear the alarm.
 
-use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Load, Meta, Op, Record, Txn, levels};
+use quorate_kv::{
+    Alarm, AlarmChange, AlarmKind, AuthChange, Command, Load, Meta, Op, Principal, Record, Txn, levels,
+};
 use quorate_protocol::NodeId;
 
 /// The approximate size of one stored version of a key, not counting its key and value. A lease counts as the
@@ -33,7 +35,7 @@ pub struct Quota {
     pub in_use: u64,
     /// True if some member has raised `NOSPACE`.
     is_full: bool,
-    /// True if some member has raised `CORRUPT`.
+    /// True if an alarm `CORRUPT` refuses the writes of all callers.
     is_corrupt: bool,
     /// The size of the largest request that was refused since the alarm `NOSPACE` was last cleared.
     refused: u64,
@@ -49,13 +51,36 @@ pub fn is_read_only(meta: &Meta) -> bool {
     meta.level >= READ_ONLY_LEVEL && has_alarm(meta, AlarmKind::Corrupt)
 }
 
+fn is_closed_to_all(meta: &Meta) -> bool {
+    let closes = |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && *alarm != Alarm::FOLLOWING;
+    meta.maintenance.as_ref().is_some_and(|all| all.alarms.keys().any(closes))
+}
+
+/// Returns true if an alarm refuses the command when it is applied.
+///
+/// Under [`Alarm::FOLLOWING`], keys, leases and users must stay the source's. Members propose the writes of
+/// `quorate follow` in their own name.
+pub fn is_forbidden(meta: &Meta, principal: &Principal, command: &Command) -> bool {
+    if !is_read_only(meta) {
+        return false;
+    }
+    let changes_copy = match command {
+        Command::Compact { .. } => false,
+        Command::Auth(change) => !change.is_for_all() && !matches!(**change, AuthChange::Application(_)),
+        command => changes_data(command),
+    };
+    let is_target = meta.maintenance.as_ref().is_some_and(|all| all.alarms.contains_key(&Alarm::FOLLOWING));
+    is_closed_to_all(meta) && changes_data(command)
+        || is_target && changes_copy && *principal != Principal::Node
+}
+
 impl Quota {
     pub fn set_alarms(&mut self, meta: &Meta) {
         let is_full = has_alarm(meta, AlarmKind::NoSpace);
         if self.is_full && !is_full {
             self.refused = 0;
         }
-        (self.is_full, self.is_corrupt) = (is_full, has_alarm(meta, AlarmKind::Corrupt));
+        (self.is_full, self.is_corrupt) = (is_full, is_closed_to_all(meta));
     }
 
     /// Checks that a command may be proposed. Returns the number of bytes that the command takes from the
@@ -153,7 +178,7 @@ fn txn_growth(txn: &Txn) -> u64 {
 }
 
 /// Returns true for the commands that the alarm `CORRUPT` forbids.
-pub fn changes_data(command: &Command) -> bool {
+fn changes_data(command: &Command) -> bool {
     matches!(
         command,
         Command::Put(_)

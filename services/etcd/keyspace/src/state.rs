@@ -15,6 +15,7 @@
 //! 3. Each command is carried out once.
 //! 4. From [`READ_ONLY_LEVEL`](crate::READ_ONLY_LEVEL) on, no key or lease changes during the alarm
 //!    `CORRUPT`, except by transactions that were prepared before it: other groups may have committed them.
+//!    The target of `quorate follow` also takes the writes of that command.
 
 use alloc::vec::Vec;
 use core::ops::Deref;
@@ -23,10 +24,10 @@ use bytes::Bytes;
 use quorate_commit::{Paper, Retirement, Span, Work};
 use quorate_group::transactions::group_of;
 use quorate_group::{GroupId, Replicated};
-use quorate_kv::{Applied, Command, Error, State, Storage};
+use quorate_kv::{Applied, Error, State, Storage};
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 
-use crate::quota::{changes_data, is_read_only};
+use crate::quota::is_forbidden;
 use crate::request::{Request, decode_request};
 use crate::resource::{BlockedCommand, Data};
 use crate::spans::work;
@@ -48,7 +49,7 @@ impl<S: Storage> Keyspace<S> {
     /// [`Keyspace::unblock`] then executes it later.
     pub(crate) fn execute(&mut self, index: u64, request: Request, entry: Bytes) -> Option<Executed> {
         let blocked = &self.site.resource().blocked;
-        if (self.site.has_locks() || !blocked.is_empty()) && !self.is_forbidden(&request.command) {
+        if (self.site.has_locks() || !blocked.is_empty()) && !self.is_forbidden(&request) {
             let work = work(&request.command, self);
             if self.must_wait(&work, blocked) {
                 self.site.resource_mut().blocked.push(BlockedCommand { entry, work });
@@ -69,15 +70,15 @@ impl<S: Storage> Keyspace<S> {
     }
 
     fn run(&mut self, index: u64, request: Request) -> Executed {
-        let applied = match self.is_forbidden(&request.command) {
+        let applied = match self.is_forbidden(&request) {
             true => Applied { revision: self.revision(), outcome: Err(Error::Corrupt), events: Vec::new() },
             false => self.store_mut().execute_by(&request.principal, index, &request.command),
         };
         Executed { request, applied }
     }
 
-    fn is_forbidden(&self, command: &Command) -> bool {
-        is_read_only(self.meta()) && changes_data(command)
+    fn is_forbidden(&self, request: &Request) -> bool {
+        is_forbidden(self.meta(), &request.principal, &request.command)
     }
 
     fn must_wait(&self, work: &Work, ahead: &[BlockedCommand]) -> bool {

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod messages;
+pub mod reply;
 mod request_buffer;
 mod reservation;
 mod sliced;

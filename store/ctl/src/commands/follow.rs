@@ -8,8 +8,8 @@
 //! so that the clients can move ([`switch`]).
 //!
 //! There is no state besides the two clusters: a command that is started again continues from the target's
-//! revision. Unless the clients have moved, the command leaves each cluster as open or closed to writes as it
-//! found it ([`alarm`]).
+//! revision. A Quorate target stays closed to clients until they move ([`gate`]). Otherwise a command that
+//! fails leaves each cluster as open or closed to writes as it found it ([`alarm`]).
 
 use std::cell::Cell;
 use std::io::IsTerminal;
@@ -18,13 +18,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::FutureExt;
+use quorate_api::MOVED;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::side::{From, To};
 use quorate_client::{Client, ClientError, Options};
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::MissedTickBehavior;
 use tonic::Code;
 
@@ -36,31 +36,37 @@ mod compaction;
 mod copy;
 mod fence;
 mod fill;
+mod gate;
 mod lag;
 mod leases;
+mod members;
 mod progress;
+mod protection;
 mod source;
 mod switch;
+mod users;
 
 use change::Change;
 use compaction::Compaction;
 use copy::Copier;
+use gate::Gate;
 use lag::Sample;
 use leases::Leases;
 use progress::Progress;
 
 /// Copy a live cluster to another cluster or keyspace, so that clients can move; either side can be etcd
 ///
-/// The target gets the same revisions, versions and leases as the source. Nothing else may write to the
-/// target until --switch has finished. An empty Quorate target is filled from a snapshot automatically; an
-/// etcd target must first be restored from a snapshot of the source.
+/// The target gets the same revisions, versions and leases as the source. A Quorate target refuses
+/// clients until --switch has finished, and is filled from a snapshot if it is empty. An etcd target must be
+/// restored from a snapshot of the source, and nothing else may write to it.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Follow {
     #[command(flatten)]
     from: From,
     #[command(flatten)]
     to: To,
-    /// Once the target has caught up, make the source refuse writes, copy the last changes, and exit
+    /// Once the target has caught up, make the source refuse writes, copy the last changes, and exit.
+    /// If the source is etcd, wait until you have stopped it
     #[arg(long)]
     switch: bool,
     /// Switch from an etcd 3.5 with authentication, although anybody who reaches it can then make himself its
@@ -85,8 +91,9 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// needs a moment to free space.
 const MAX_FULL_RETRIES: u32 = 10;
 
-/// The maximum number of revisions that are read ahead from the source cluster.
-const MAX_READ: usize = 32;
+/// The maximum number of revisions that are read ahead from the source cluster. One round trip checks the
+/// protection of that many.
+const MAX_READ: usize = 256;
 
 type Changes = Receiver<Result<Change, ClientError>>;
 
@@ -134,6 +141,14 @@ fn arguments(client: &Client, flag: &str) -> String {
     endpoints(client) + &keyspace.unwrap_or_default()
 }
 
+/// Says how to open a cluster while the other has taken no client's write.
+fn opening(client: &Client) -> String {
+    format!(
+        "`quorate alarm disarm --reopen --keep-history --endpoints {}` opens it",
+        arguments(client, "--keyspace")
+    )
+}
+
 fn same_cluster() -> ClientError {
     ClientError::Input("--from and --to lead to the same cluster, or keyspace".into())
 }
@@ -145,6 +160,7 @@ enum Move {
     /// The request that closes the source cluster to writes has no answer yet.
     Closing,
     Begun,
+    /// The source is closed, and the target has everything.
     Done,
 }
 
@@ -154,9 +170,13 @@ struct Following {
     leases: Arc<Leases>,
     compaction: Compaction,
     is_switching: bool,
+    may_open: bool,
     /// True if an earlier move had closed the source cluster when this command began.
     was_source_closed: bool,
+    /// True if the target has the alarm of its [`gate`].
+    is_target_closed: bool,
     moving: Cell<Move>,
+    handover: Cell<Option<switch::Handover>>,
 }
 
 impl Follow {
@@ -175,54 +195,83 @@ impl Follow {
                 fence::check_protection(&source).await?;
             }
         }
+        gate::check_source(&source).await?;
         fill::wait_for(&target).await?;
-        fill::prepare(&source, &target, self.accept_open_target).await?;
+        let gate = Gate::new(&source, &target).await?;
+        let mut stopped = pin!(interrupted());
+        // The first poll installs the signal handlers, so that no signal leaves the wrong cluster closed.
+        let prepared = tokio::select! {
+            biased;
+            () = &mut stopped => Err(ClientError::Input("stopped; the same command goes on from there".into())),
+            prepared = self.prepare(&source, &target, &gate) => prepared,
+        };
+        if prepared.is_err() {
+            gate.reject().await;
+        }
+        let (following, at, renewing) = prepared?;
+        say(&format!("the target has revision {at}, and goes on from there"));
+        following.run(at, renewing, stopped).await?;
+        match following.handover.take() {
+            Some(handover) => switch::hand_over(&following, &handover).await,
+            // Scripts redirect the clients after a success, so a stopped switch must fail.
+            None if self.switch => Err(ClientError::Input("the clients have not moved".into())),
+            None => Ok(()),
+        }
+    }
+
+    /// Fills or checks the target. Also returns its revision, and the task that renews its leases.
+    async fn prepare(
+        &self,
+        source: &Client,
+        target: &Client,
+        gate: &Gate<'_>,
+    ) -> Result<(Following, i64, JoinHandle<ClientError>), ClientError> {
+        gate.take_over().await?;
+        fill::prepare(source, target, gate, self.accept_open_target).await?;
         // From now on this command renews the target cluster's leases, so that none of them expires there.
-        let leases = Leases::take_over(&source, &target).await?;
+        let leases = Leases::take_over(source, target).await?;
         let renewing = tokio::spawn(Arc::clone(&leases).keep_renewed());
-        let was_source_closed = alarm::is_closed(&source).await?;
+        let was_source_closed = alarm::is_raised(source, MOVED).await?;
         if !self.switch && was_source_closed {
             say(&format!(
                 "the source is closed since an earlier move: --switch completes that, and `quorate alarm disarm --reopen \
                  --endpoints {}` takes it back",
-                arguments(&source, "--keyspace")
+                arguments(source, "--keyspace")
             ));
         }
-        let at = revision(&target).await?;
-        fill::check_history(&source, &target, at).await?;
+        let at = revision(target).await?;
+        fill::check_history(source, target, at).await?;
         if self.switch {
-            switch::check_users(&source, &target).await?;
+            users::check(source, target).await?;
         }
-        say(&format!("the target has revision {at}, and goes on from there"));
+        gate.accept(at, was_source_closed).await?;
         let following = Following {
-            source,
-            target,
+            source: source.clone(),
+            target: target.clone(),
             leases,
             compaction: Compaction::default(),
             is_switching: self.switch,
+            may_open: self.accept_open_target,
             was_source_closed,
+            is_target_closed: gate.is_closed(),
             moving: Cell::new(Move::NotBegun),
+            handover: Cell::new(None),
         };
-        following.run(at, renewing).await?;
-        // Scripts redirect the clients after a success, so a stopped switch must fail.
-        if self.switch && following.moving.get() != Move::Done {
-            return Err(ClientError::Input("the clients have not moved".into()));
-        }
-        Ok(())
+        Ok((following, at, renewing))
     }
 }
 
 impl Following {
-    /// Opens the target if an earlier move has closed it, and follows. Closes it again unless the clients
-    /// have moved there.
-    async fn run(&self, at: i64, renewing: JoinHandle<ClientError>) -> Result<(), ClientError> {
-        let mut stopped = pin!(interrupted());
-        if !alarm::is_closed(&self.target).await? {
+    /// Opens an etcd target if an earlier move has closed it, and follows. Closes it again unless the clients
+    /// move there.
+    async fn run(
+        &self,
+        at: i64,
+        renewing: JoinHandle<ClientError>,
+        stopped: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<(), ClientError> {
+        if !alarm::is_raised(&self.target, MOVED).await? {
             return self.follow(at, renewing, stopped).await;
-        }
-        // The first poll installs the signal handlers, so that no signal leaves the target open.
-        if stopped.as_mut().now_or_never().is_some() {
-            return Ok(());
         }
         let mut result = self.open_target().await;
         if result.is_ok() {
@@ -234,7 +283,7 @@ impl Following {
         }
         // A second command may have switched the clients, and the source may have been shut down since.
         if !self.is_switching && !self.was_source_closed {
-            match alarm::retry(&self.source, || alarm::is_closed(&self.source)).await {
+            match alarm::retry(&self.source, || alarm::is_raised(&self.source, MOVED)).await {
                 Ok(false) => {}
                 Ok(true) => {
                     say("the target stays open, because another command has closed the source");
@@ -246,7 +295,7 @@ impl Following {
                 }
             }
         }
-        let closed = alarm::restore(&self.target, true).await;
+        let closed = alarm::restore(&self.target, MOVED, true).await;
         say(match closed {
             Ok(()) => "the target is closed again",
             Err(_) => "the target could not be closed again, and may take writes: keep clients away from it",
@@ -255,8 +304,8 @@ impl Following {
     }
 
     async fn open_target(&self) -> Result<(), ClientError> {
-        alarm::set_closed(&self.target, false).await?;
-        if self.was_source_closed && !alarm::is_closed(&self.source).await? {
+        alarm::set(&self.target, MOVED, false).await?;
+        if self.was_source_closed && !alarm::is_raised(&self.source, MOVED).await? {
             return Err(same_cluster());
         }
         Ok(())
@@ -340,12 +389,21 @@ impl Following {
         progress: &mut Progress,
     ) -> Result<(), ClientError> {
         let at = revision(&self.target).await?;
+        let clusters = [self.source.clone(), self.target.clone()];
+        let known = *applied.borrow();
+        copy::check_copied(&clusters, known, at).await?;
         let connection = self.target.connect().await?;
         let (sender, mut changes) = mpsc::channel(MAX_READ);
-        let reading = tokio::spawn(source::read(self.source.clone(), at + 1, sender));
-        let mut copier = Copier::new(connection, Arc::clone(&self.leases), at, applied.clone());
+        let mut reading = JoinSet::new();
+        reading.spawn(source::read(self.source.clone(), at + 1, sender));
+        if !self.may_open {
+            let (sender, checked) = mpsc::channel(MAX_READ);
+            let unchecked = std::mem::replace(&mut changes, checked);
+            reading.spawn(protection::guard(self.source.clone(), self.target.clone(), unchecked, sender));
+        }
+        let mut copier = Copier::new(clusters, connection, Arc::clone(&self.leases), at, applied.clone());
         let ended = self.copy(&mut copier, &mut changes, progress).await;
-        reading.abort();
+        reading.abort_all();
         match (copier.end().await, ended) {
             // Both the clients' switch to the target and the copier have failed. Print the copier's error,
             // and return the switch's error. The switch is not retried: the clients are still at the source,

@@ -2,16 +2,17 @@
 
 use std::path::PathBuf;
 
-use quorate_api::MOVED;
+use quorate_api::metadata::SKIP_REVISIONS;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::proto::etcdserverpb::downgrade_request::DowngradeAction;
+use quorate_api::{FOLLOWING, MOVED, levels};
 use quorate_client::{Client, ClientError};
 use serde_json::json;
 
 use super::answer::Plain;
 use super::endpoint::targets;
-use super::{Context, json};
+use super::{Context, json, load};
 
 /// Remove the history before a revision
 #[derive(Debug, Clone, clap::Args)]
@@ -49,9 +50,14 @@ enum AlarmCommand {
 
 #[derive(Debug, Clone, clap::Args)]
 struct Disarm {
-    /// Also open what `follow --switch` has closed. It lacks what the clients have written since
+    /// Also open what `follow` has closed. It lacks what the clients have written to the other cluster since,
+    /// and skips revisions as after a restore
     #[arg(long)]
     reopen: bool,
+    /// Skip no revisions. If the other cluster has taken writes since, revisions and fencing tokens are used
+    /// twice
+    #[arg(long, requires = "reopen")]
+    keep_history: bool,
     /// Clear CORRUPT without comparing the replicas. One that differs then serves its data
     #[arg(long)]
     force: bool,
@@ -60,17 +66,32 @@ struct Disarm {
 impl Disarm {
     async fn clear(&self, client: &Client, alarm: pb::AlarmMember) -> Result<pb::AlarmResponse, ClientError> {
         let pb::AlarmMember { member_id, alarm } = alarm;
-        let has_moved = member_id == MOVED;
-        // etcd does not know this alarm, and would clear it.
-        if has_moved && !self.reopen {
+        let request = pb::AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm };
+        if ![MOVED, FOLLOWING].contains(&member_id) {
+            let client = if self.force { client.forced() } else { client.clone() };
+            return client.write(&request).await;
+        }
+        // etcd does not know these alarms, and would clear them.
+        if !self.reopen {
             return Err(ClientError::Input(
-                "the clients have moved to another cluster, so this one stays closed; --reopen opens it, without \
-                 what they have written since"
+                "`quorate follow` has closed this cluster, because its clients use another; --reopen opens it, \
+                 without what they have written there since"
                     .into(),
             ));
         }
-        let client = if has_moved || self.force { client.forced() } else { client.clone() };
-        client.write(&pb::AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm }).await
+        if self.keep_history {
+            return client.forced().write(&request).await;
+        }
+        if load::level(client).await? < levels::LINEAGE {
+            return Err(ClientError::Input(
+                "etcd, and Quorate below level 8, cannot skip the revisions that the other cluster has used, so \
+                 fencing tokens would repeat: go back with `quorate follow --switch`, or accept that with \
+                 --keep-history"
+                    .into(),
+            ));
+        }
+        let connection = client.forced().connect().await?.with_flag(SKIP_REVISIONS);
+        connection.call(&request).await.map_err(|status| connection.refused(&status))
     }
 }
 

@@ -31,7 +31,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
     ("crc", &[]),
     ("duration", &[]),
     ("egress", &["api", "budget", "kv"]),
-    ("etcd-memory", &["api", "budget", "kv", "node"]),
+    ("etcd-memory", &["api", "budget", "egress", "kv", "node"]),
     ("scram", &["kv"]),
     ("lenient", &[]),
     ("authenticator", &["api", "config", "group", "jwt", "kv", "pool", "scram"]),

@@ -8,13 +8,13 @@ use etcd_client::PutOptions;
 use quorate_harness::cluster::connect;
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::follow::{self, Watcher};
-use quorate_harness::{Cluster, raw};
+use quorate_harness::{Cluster, Process, raw};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::{KEPT, MAX_AHEAD, fill, grant_kept, keep_alive, revision};
-use crate::common::{free_ports, ok, setup};
+use super::{KEPT, MAX_AHEAD, assert_moved, fill, grant_kept, keep_alive, revision};
+use crate::common::{free_ports, quorate, setup};
 
 /// The environment variable that sets how many keys are written before the data first moves to another
 /// cluster. With 50000 keys the test takes a minute.
@@ -74,7 +74,7 @@ async fn write(
                     last = Instant::now();
                 }
                 Err(error) => {
-                    assert!(error.to_string().contains("corrupt cluster"), "{error}");
+                    assert_moved(&error, &place);
                     place.changed().await.expect("the test goes on");
                     break;
                 }
@@ -135,18 +135,22 @@ impl Clients {
 
     /// Runs `quorate follow --switch` while the clients work, and then redirects the clients from the
     /// endpoint `from` to the endpoint `to`. Asserts that both clusters have the same history up to the last
-    /// revision of `from`.
-    async fn go(&self, from: &str, to: &str) {
+    /// revision of `from`. `etcd` is the source, if that must be stopped.
+    async fn go(&self, from: &str, to: &str, etcd: Option<Etcd>) {
         let due = self.place.borrow().clone();
         assert_eq!(due, from);
         self.allow_burst(from).await;
         let pacing = self.pace_by(to);
-        ok(&["follow", "--from", from, "--to", to, "--switch"]);
+        let mut moving = Process::start(quorate().args(["follow", "--from", from, "--to", to, "--switch"]));
+        moving.says(if etcd.is_some() { "Stop etcd now" } else { "moved at revision" });
         pacing.abort();
         self.place.send_replace(to.to_owned());
-        self.limit.send_replace(i64::MAX);
         let (_, revision, compacted) = raw::hash_kv(from, 0).await.expect("a hash");
         let [theirs, ours] = [raw::hash_kv(from, revision).await, raw::hash_kv(to, revision).await];
+        drop(etcd);
+        moving.ends_with(0, &["moved at revision"]);
+        self.place.send_replace(to.to_owned());
+        self.limit.send_replace(i64::MAX);
         let [theirs, ours] = [theirs, ours].map(|hash| hash.expect("a hash"));
         assert_eq!((theirs.0, compacted), (ours.0, ours.2), "revision {revision} of {from} and {to}");
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -191,9 +195,9 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     let (first, second) = (old.endpoint(), cluster.endpoint(1));
     let places = vec![first.clone(), second.clone(), keyspace.clone()];
     let mut watcher = Watcher::start(&Handle::current(), places, 0, 1);
-    clients.go(&first, &second).await;
+    clients.go(&first, &second, Some(old)).await;
     watcher.cut();
-    clients.go(&second, &keyspace).await;
+    clients.go(&second, &keyspace, None).await;
     watcher.cut();
     tokio::time::sleep(Duration::from_millis(500)).await;
 
@@ -201,7 +205,7 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     let saved = tempfile::NamedTempFile::new().expect("a file");
     raw::save_snapshot(&keyspace, "", saved.path()).await.expect("a snapshot");
     let back = Etcd::start_restored(&binary, Some(saved.path()));
-    clients.go(&keyspace, &back.endpoint()).await;
+    clients.go(&keyspace, &back.endpoint(), None).await;
     let (written, pause) = clients.end().await;
     let last = connect(&back.endpoint()).await.get("w", None).await.expect("get");
     let last = last.header().expect("a header").revision();

@@ -1,4 +1,4 @@
-//! A `quorate follow` that does not move the clients leaves each cluster as open or closed as it was.
+//! A `quorate follow` that does not move the clients leaves them where they are.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -43,10 +43,12 @@ fn a_refused_move_back_leaves_the_old_cluster_closed() {
 }
 
 #[test]
-fn a_stopped_move_back_closes_the_old_cluster_again() {
+fn a_stopped_move_back_leaves_the_old_cluster_closed() {
     let [old, new] = moved();
     new.ok(0, &["put", "k", "new"]);
-    Follower::start(&new.endpoint(0), &old.endpoint(0)).stop();
+    let follower = Follower::start(&new.endpoint(0), &old.endpoint(0));
+    assert_closed(&old);
+    follower.stop();
     assert_closed(&old);
     ok(&["follow", "--from", &new.endpoint(0), "--to", &old.endpoint(0), "--switch"]);
     assert_closed(&new);
@@ -103,6 +105,7 @@ fn the_printed_ways_back_name_the_keyspace() {
 }
 
 /// Forwards a connection. The first request to disarm an alarm gets no answer, and sets `is_held`.
+/// Before an alarm is raised, it adds a role, so that the switch fails.
 fn hold_first_disarm(mut client: &TcpStream, port: u16, is_held: &AtomicBool) -> io::Result<()> {
     let server = TcpStream::connect(("127.0.0.1", port))?;
     let [mut from, mut to] = [server.try_clone()?, client.try_clone()?];
@@ -114,6 +117,9 @@ fn hold_first_disarm(mut client: &TcpStream, port: u16, is_held: &AtomicBool) ->
         let disarms = chunk[..count].windows(8).any(|it| matches!(it, [0, 0, 0, 0, _, 8, 2, 16]));
         if count == 0 || disarms && !is_held.swap(true, Ordering::SeqCst) {
             return Ok(());
+        }
+        if chunk[..count].windows(8).any(|it| matches!(it, [0, 0, 0, 0, _, 8, 1, 16])) {
+            ok(&["role", "add", "late", "--endpoints", &format!("http://127.0.0.1:{port}")]);
         }
         (&server).write_all(&chunk[..count])?;
     }
@@ -133,8 +139,8 @@ fn a_signal_during_a_rollback_does_not_leave_the_source_closed() {
             thread::spawn(move || hold_first_disarm(&client, port, &is_held));
         }
     });
-    // Both sides are the same cluster, which the switch finds out after it has closed the source.
-    let words = ["follow", "--from", &from, "--to", &cluster.endpoint(0), "--switch", "--command-timeout=1h"];
+    let new = start(1);
+    let words = ["follow", "--from", &from, "--to", &new.endpoint(0), "--switch", "--command-timeout=1h"];
     let mut switch = Process::start(quorate().args(words));
     wait_until!(is_held.load(Ordering::SeqCst), TIMEOUT, "{}", switch.everything());
     switch.signal(rustix::process::Signal::TERM);
@@ -158,6 +164,9 @@ fn an_etcd_that_the_switch_would_open_to_strangers_is_closed_only_on_request() {
         let stranger = ["user", "add", "eve:secret", "--endpoints", &from];
         assert!(refused(&switch, 1).contains("--accept-open-source"));
         refused(&stranger, 1);
-        ok(&[&switch[..], &["--accept-open-source"]].concat());
+        let mut moving = Process::start(quorate().args(switch).arg("--accept-open-source"));
+        moving.says("Stop etcd now");
+        drop(old);
+        moving.ends_with(0, &["moved at revision"]);
     }
 }

@@ -145,7 +145,12 @@ async fn the_watch_leaves_a_member_that_hangs_before_its_connection_times_out() 
     follower.says("has caught up with the source");
     for value in ["before", "after"] {
         old.ok(leader, &["put", "k", value]);
-        wait_until!(new.ok(0, &["get", "k"]).contains(value), TIMEOUT, "{}", follower.everything());
+        wait_until!(
+            new.ok(0, &["get", "k", "--consistency=any"]).contains(value),
+            TIMEOUT,
+            "{}",
+            follower.everything()
+        );
         old.hang(hung, true);
     }
 }

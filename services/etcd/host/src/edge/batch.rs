@@ -26,7 +26,7 @@ mod inline;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Extensions, HeaderMap};
+use http::{Extensions, HeaderMap, HeaderName};
 use prost::Message;
 use quorate_api::ApiError;
 use quorate_api::proto::etcdserverpb as pb;
@@ -42,7 +42,6 @@ use tonic::Status;
 use self::inline::{Inline, is_small, is_small_range};
 use super::closing;
 use super::counting::CountedReply;
-pub use super::reply::Reply;
 use crate::grpc::admission::Service;
 use crate::grpc::consistency::CONSISTENCY;
 use crate::grpc::credentials::early_entry;
@@ -52,10 +51,13 @@ use crate::keyspace::requests::Proposed;
 use crate::keyspace::{KeyspaceReplica, StateMachine};
 use crate::metrics::rpcs::Rpc;
 pub use quorate_etcd_memory::PREFIX_BYTES;
+pub use quorate_etcd_memory::reply::Reply;
 use quorate_etcd_memory::{Reservation, Window};
 use quorate_node::panics::contain;
 use quorate_node::replica::conditions::{Deadline, Waited};
 use quorate_node::replica::waiters::{Arrival, ByNumber, Inbox};
+
+static FORCE: HeaderName = HeaderName::from_static(quorate_api::metadata::FORCE);
 
 /// The maximum number of reads in progress in one `Batch`.
 const MAX_READS: usize = 20_000;
@@ -159,6 +161,7 @@ impl<R: Reply> Batch<R> {
     /// the call instead, which happens in these cases:
     /// * The message is malformed. The gRPC library then reports the error.
     /// * The call requests a consistency level, or comes from a web page, or is a forced range.
+    /// * The call is forced, and the keyspace is not known to be the target of `quorate follow`.
     /// * This member has not yet applied the log entry that issued the call's token.
     /// * The member that relayed the call knows that keyspaces are closed, but this member does not yet.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
@@ -166,7 +169,7 @@ impl<R: Reply> Batch<R> {
             || closing::is_in_doubt(&self.group, context.headers)
             || context.headers.contains_key(&CONSISTENCY)
             || context.headers.contains_key(http::header::ORIGIN)
-            || method == Method::Range && context.headers.contains_key(quorate_api::metadata::FORCE)
+            || context.headers.contains_key(&FORCE) && (method == Method::Range || !self.group.is_following())
         {
             return Some(reply);
         }
@@ -205,7 +208,10 @@ impl<R: Reply> Batch<R> {
         context: CallContext<'_>,
         request: impl KvRequest,
     ) -> Result<(Operation, Deadline, Principal), ApiError> {
-        let caller = self.service.admit_message(context.headers, context.extensions, &request)?;
+        let mut caller = self.service.admit_message(context.headers, context.extensions, &request)?;
+        if context.headers.contains_key(&FORCE) {
+            caller.identify_copy();
+        }
         Ok((request.operation(caller.as_node())?, caller.deadline(), caller.principal()?.clone()))
     }
 

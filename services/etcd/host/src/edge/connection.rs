@@ -35,11 +35,11 @@ use tonic::Status;
 
 use super::batch::{Batch, CallContext, Method, PREFIX_BYTES};
 use super::lenient::{Lenient, PREFACE, TURN_BYTES};
-use super::reply::{Outgoing, Reply, StreamReply};
 use super::routing::{KeyspaceRouter, Target};
 use super::worker::{Worker, Workers};
 use crate::grpc::connection::mark;
 use crate::keyspace::KeyspaceReplica;
+use quorate_etcd_memory::reply::{Outgoing, Reply, StreamReply};
 use quorate_etcd_memory::{CALL_BYTES, ClientMemory, ConnectionMemory, MESSAGE_TIMEOUT, REQUEST_COPIES};
 use quorate_node::ports::ConnectionInfo;
 use quorate_node::ports::drain::DrainGuard;

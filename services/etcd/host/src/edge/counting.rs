@@ -16,10 +16,10 @@ use quorate_budget::Charge;
 use quorate_egress::Rope;
 use tonic::{Code, Status};
 
-use super::reply::Reply;
 use crate::keyspace::KeyspaceReplica;
 use crate::metrics::rpcs::Rpc;
 use quorate_etcd_memory::ClientMemory;
+use quorate_etcd_memory::reply::Reply;
 
 /// Middleware for the gRPC routes: records each call in the metrics of its method.
 pub async fn count(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {

@@ -24,7 +24,7 @@ use tower::Service;
 
 use super::http::App;
 use super::relay::ReadAhead;
-use super::reply::{Outgoing, StreamReply, reset_if_evicted};
+use quorate_etcd_memory::reply::{Outgoing, StreamReply, reset_if_evicted};
 use quorate_etcd_memory::{CallMemory, ClientMemory, GUARANTEED_BYTES, STALL_TIMEOUT, Unwritten};
 
 /// Small chunks of a request body are joined up to this size. Otherwise each message in a stream of lease

@@ -134,9 +134,11 @@ async fn unhealthy(group: &KeyspaceReplica, uri: &Uri, is_local: bool) -> Option
     read.err().map(|error| format!("RANGE ERROR:{}", error.text()))
 }
 
-/// Returns the names of the alarms that are raised.
+/// Returns the names of the alarms that are raised. `quorate follow` must reach its target through a load
+/// balancer, so its alarm does not count.
 fn alarms(group: &KeyspaceReplica) -> Vec<&'static str> {
-    group.maintenance().alarms.keys().map(|alarm| alarm.kind.name()).collect()
+    let alarms = group.maintenance().alarms.into_keys();
+    alarms.filter(|alarm| *alarm != quorate_kv::Alarm::FOLLOWING).map(|alarm| alarm.kind.name()).collect()
 }
 
 async fn read(group: &KeyspaceReplica, is_local: bool) -> Result<(), ApiError> {

@@ -412,6 +412,24 @@ impl<'s> Caller<'s> {
         }
     }
 
+    /// Lets a forced write of `root` pass the alarm of a keyspace that `quorate follow` fills.
+    pub fn identify_copy(&mut self) {
+        if self.group.is_following() && self.principal().is_ok() && self.check(Need::Root).is_ok() {
+            self.admission.principal = Ok(Principal::Node);
+        }
+    }
+
+    /// Like [`identify_copy`](Self::identify_copy), at a member that may not have applied the alarm yet.
+    pub async fn admit_copy(&mut self, is_forced: bool) -> Result<(), ApiError> {
+        if is_forced {
+            if !self.group.is_following() {
+                self.confirm_read().await?;
+            }
+            self.identify_copy();
+        }
+        Ok(())
+    }
+
     /// Replicates `command` on behalf of this caller, and waits until it is applied or the deadline passes.
     pub async fn propose(&self, command: &Command) -> Result<Applied, ApiError> {
         self.group.propose_by(self.principal()?, command, self.admission.deadline).await

@@ -328,7 +328,9 @@ impl pb::keyspaces_server::Keyspaces for Service {
         &self,
         request: Request<Streaming<pb::KeyspaceLoadRequest>>,
     ) -> Result<Response<Self::KeyspaceLoadStream>, Status> {
-        let (caller, parts) = self.admit_stream(request)?;
+        let is_forced = is_forced(&request);
+        let (mut caller, parts) = self.admit_stream(request)?;
+        caller.admit_copy(is_forced).await?;
         Ok(Response::new(load::begin(&caller, parts).await?))
     }
 

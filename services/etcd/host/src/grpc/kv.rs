@@ -83,8 +83,10 @@ impl Service {
         let consistency = Consistency::of(request.metadata().as_ref())?;
         let memory = request.extensions().get().cloned();
         let is_forced = is_forced(&request);
-        let (caller, request) = self.admit(request)?;
-        caller.serve(request.operation(caller.as_node())?, consistency, memory, is_forced).await
+        let (mut caller, request) = self.admit(request)?;
+        let operation = request.operation(caller.as_node())?;
+        caller.admit_copy(is_forced && matches!(operation, Operation::Write(_))).await?;
+        caller.serve(operation, consistency, memory, is_forced).await
     }
 }
 

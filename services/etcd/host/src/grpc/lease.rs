@@ -105,7 +105,9 @@ impl pb::lease_server::Lease for Service {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let (caller, request) = self.admit(request)?;
+        let is_forced = is_forced(&request);
+        let (mut caller, request) = self.admit(request)?;
+        caller.admit_copy(is_forced).await?;
         Ok(Response::new(caller.grant(&request).await?))
     }
 
@@ -113,7 +115,9 @@ impl pb::lease_server::Lease for Service {
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let (caller, pb::LeaseRevokeRequest { id }) = self.admit(request)?;
+        let is_forced = is_forced(&request);
+        let (mut caller, pb::LeaseRevokeRequest { id }) = self.admit(request)?;
+        caller.admit_copy(is_forced).await?;
         if caller.as_node().closed_by().is_some() {
             // In a closed keyspace, the rights to the lease's keys are checked only by this member, before it
             // proposes the command. So the local replica must be current.

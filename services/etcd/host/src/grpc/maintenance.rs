@@ -4,10 +4,11 @@ use std::sync::atomic::Ordering;
 
 use quorate_api::ApiError;
 use quorate_api::convert::alarm::alarm_kind;
-use quorate_api::metadata::ADMIN_TOKEN;
+use quorate_api::metadata::{ADMIN_TOKEN, SKIP_REVISIONS};
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION, downgrade_target};
-use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Outcome};
+use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Outcome, levels, revision_after_loss};
+use quorate_node::replica::ticks::wall_us;
 use quorate_protocol::NodeId;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -19,6 +20,9 @@ use super::snapshot::{self, SnapshotStream};
 use crate::keyspace::capacity::shown_bytes;
 use crate::keyspace::moved;
 
+/// The metadata of a status that tells its keyspace from all others, also from those of other clusters.
+const IDENTITY: &str = "quorate-identity";
+
 /// How often to check whether the leadership has moved.
 const MOVE_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
 
@@ -26,8 +30,8 @@ const MAY_BE_OLD: &str = "this member cannot confirm that it has all acknowledge
     save --consistency any` saves what it has";
 const MAY_BE_WITHDRAWN: &str = "quorate: this member is cut off, and cannot confirm the caller's rights: add \
     --admin-token-file with the admin token of a member that has a replica, and ask that member";
-const HAS_MOVED: &str = "quorate: the clients have moved to another cluster; `quorate alarm disarm --reopen` \
-    opens this one again, without what they have written since";
+const HAS_MOVED: &str = "quorate: `quorate follow` has closed this cluster, because its clients use another; \
+    `quorate alarm disarm --reopen` opens it, without what they have written there since";
 const MAY_DIFFER: &str = "quorate: the alarm CORRUPT stays, because a replica differs from the majority or cannot \
     be compared: start or replace it. With `quorate alarm disarm --force` it serves what it has";
 
@@ -123,12 +127,32 @@ impl Caller<'_> {
     /// Fails if the keyspace would serve wrong data without the alarm. `etcdctl alarm disarm` clears all.
     async fn check_disarm(&mut self, alarm: Alarm) -> Result<(), Status> {
         self.confirm_read().await?;
-        if alarm == moved::ALARM {
+        if moved::is_of_move(&alarm) {
             return Err(Status::failed_precondition(HAS_MOVED));
         }
         let can_clear = self.as_node().can_clear_corrupt(alarm.member).await;
         self.renew_deadline();
         can_clear.then_some(()).ok_or_else(|| Status::failed_precondition(MAY_DIFFER))
+    }
+
+    /// Skips the revisions that another cluster may have used while the alarm has closed this one.
+    async fn skip_revisions_under(&self, alarm: Alarm) -> Result<(), ApiError> {
+        self.confirm_read().await?;
+        if self.as_node().maintenance().alarms.contains_key(&alarm) {
+            let to = revision_after_loss(self.revision(), wall_us());
+            self.propose(&Command::SkipRevisions { below: to, to }).await?.outcome?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a member of an earlier release may exist. The caller may know more than this member.
+    async fn check_level_8(&self) -> Result<(), ApiError> {
+        let group = self.as_node();
+        let has_level = || group.node.level.get() >= levels::LINEAGE;
+        if !has_level() {
+            group.default_keyspace().unwrap_or(group).confirm_read_by(self.deadline()).await?;
+        }
+        has_level().then_some(()).ok_or(ApiError::NeedsLevel8)
     }
 
     /// Raises or clears an alarm. Returns the alarm, or an empty list when asked to clear an inactive alarm.
@@ -169,6 +193,7 @@ impl pb::maintenance_server::Maintenance for Service {
 
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
         let is_forced = is_forced(&request);
+        let skips = request.metadata().contains_key(SKIP_REVISIONS);
         let (mut caller, request) = self.admit(request)?;
         use pb::alarm_request::AlarmAction;
         let action = AlarmAction::try_from(request.action);
@@ -183,6 +208,12 @@ impl pb::maintenance_server::Maintenance for Service {
                 if action == AlarmAction::Deactivate && kind == AlarmKind::Corrupt && !is_forced {
                     caller.check_disarm(alarm).await?;
                 }
+                if skips || alarm == Alarm::FOLLOWING && action == AlarmAction::Activate {
+                    caller.check_level_8().await?;
+                }
+                if skips && action == AlarmAction::Deactivate {
+                    caller.skip_revisions_under(alarm).await?;
+                }
                 caller.change_alarm(alarm, action == AlarmAction::Activate).await?
             }
         };
@@ -195,7 +226,14 @@ impl pb::maintenance_server::Maintenance for Service {
         request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
         let (caller, _) = self.admit(request)?;
-        Ok(Response::new(caller.status()))
+        let mut response = Response::new(caller.status());
+        let cluster = caller.as_node().cluster.directory().lineage().cluster;
+        if cluster != 0
+            && let Ok(identity) = format!("{cluster:016x}/{}", caller.as_node().replica.id).parse()
+        {
+            response.metadata_mut().insert(IDENTITY, identity);
+        }
+        Ok(response)
     }
 
     /// Does nothing, because the state's file needs no defragmentation. Operators of etcd expect success.

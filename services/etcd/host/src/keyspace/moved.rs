@@ -1,5 +1,6 @@
 //! A keyspace that `quorate follow --switch` has closed. Its clients write to another cluster now, so its
 //! reads would be stale, its watches silent, and a renewal would confirm a lease that expires over there.
+//! The same holds for the target of `quorate follow`, until the switch.
 //!
 //! A check that follows the confirmation of a read sees every alarm that was raised before the read began.
 
@@ -8,16 +9,24 @@ use quorate_kv::{Alarm, AlarmKind, Meta};
 
 use super::KeyspaceReplica;
 
-pub const ALARM: Alarm = Alarm { kind: AlarmKind::Corrupt, member: MOVED };
+const ALARM: Alarm = Alarm { kind: AlarmKind::Corrupt, member: MOVED };
 
 pub(super) fn has_moved(meta: &Meta) -> bool {
-    meta.maintenance.as_ref().is_some_and(|it| it.alarms.contains_key(&ALARM))
+    meta.maintenance.as_ref().is_some_and(|it| it.alarms.keys().any(is_of_move))
+}
+
+pub fn is_of_move(alarm: &Alarm) -> bool {
+    [ALARM, Alarm::FOLLOWING].contains(alarm)
 }
 
 impl KeyspaceReplica {
     pub(super) fn follow_move(&self, meta: &Meta) {
         let now = has_moved(meta);
         self.has_moved.send_if_modified(|before| std::mem::replace(before, now) != now);
+    }
+
+    pub fn is_following(&self) -> bool {
+        self.maintenance().alarms.contains_key(&Alarm::FOLLOWING)
     }
 
     /// Fails if the keyspace has moved. Serializable reads accept stale data, and so do forced calls, which

@@ -58,7 +58,7 @@ impl Compaction {
     }
 }
 
-async fn is_compacted(client: &Client, revision: i64) -> Result<bool, ClientError> {
+pub(super) async fn is_compacted(client: &Client, revision: i64) -> Result<bool, ClientError> {
     match client.read(&pb::RangeRequest { key: ZERO, revision, count_only: true, ..Default::default() }).await
     {
         Err(error) if error.says(COMPACTED) => Ok(true),

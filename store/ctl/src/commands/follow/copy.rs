@@ -12,15 +12,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_client::{ClientError, Connection};
+use quorate_client::{Client, ClientError, Connection};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tonic::Status;
 
 use super::change::{Change, Operation};
 use super::leases::Leases;
-use super::{Changes, revision_of};
+use super::{Changes, revision, revision_of, source};
 
 /// The maximum number of revisions in flight to the target cluster. A batch takes a round trip and an fsync,
 /// so this limits the rate of copying. It must be at least as large as the batches of a busy source.
@@ -54,6 +54,8 @@ pub(super) struct Copier {
 }
 
 struct Writer {
+    /// The source and the target.
+    clusters: [Client; 2],
     connection: Connection,
     leases: Arc<Leases>,
     applied: watch::Sender<i64>,
@@ -68,6 +70,7 @@ impl Copier {
     /// Creates a copier for a target cluster at revision `at`. The target's progress is published to
     /// `applied`.
     pub(super) fn new(
+        clusters: [Client; 2],
         connection: Connection,
         leases: Arc<Leases>,
         at: i64,
@@ -77,6 +80,7 @@ impl Copier {
         let (sender, changes) = mpsc::unbounded_channel();
         let receiver = applied.subscribe();
         let writer = Writer {
+            clusters,
             connection,
             leases,
             applied,
@@ -264,6 +268,8 @@ impl Writer {
         match self.waiting.front() {
             Some(first) if at < first.revision => Err(others(first.revision)),
             _ => {
+                let known = *self.applied.borrow();
+                check_copied(&self.clusters, known, at).await?;
                 self.waiting.retain(|change| change.revision > at);
                 self.applied.send_replace(at);
                 Ok(())
@@ -296,9 +302,32 @@ impl Writer {
     }
 }
 
+/// Checks that the target's revisions after `known`, up to `at`, are the source's. This command has no answer
+/// that confirms them, so a client of an open target may have written them.
+pub(super) async fn check_copied(clusters: &[Client; 2], known: i64, at: i64) -> Result<(), ClientError> {
+    if at <= known {
+        return Ok(());
+    }
+    if revision(&clusters[0]).await? < at {
+        return Err(others(at));
+    }
+    let mut readers = JoinSet::new();
+    let [mut theirs, mut ours] = clusters.clone().map(|client| {
+        let (sender, changes) = mpsc::channel(1);
+        readers.spawn(source::read(client, known + 1, sender));
+        changes
+    });
+    for revision in known + 1..=at {
+        if theirs.recv().await.transpose()? != ours.recv().await.transpose()? {
+            return Err(others(revision));
+        }
+    }
+    Ok(())
+}
+
 fn others(revision: i64) -> ClientError {
     ClientError::Input(format!(
-        "somebody else writes to the target: revision {revision} of the source has another number there. Fill the target again, and \
+        "somebody else writes to the target: its revision {revision} is not the source's. Fill the target again, and \
          keep its address from clients until they are moved"
     ))
 }

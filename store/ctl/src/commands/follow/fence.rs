@@ -11,15 +11,22 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::quorate::KeyspaceListRequest;
 use quorate_client::{Client, ClientError};
 
-use super::{ZERO, revision_of};
+use super::{ZERO, may_pass, revision_of};
+
+pub(super) async fn is_etcd(client: &Client) -> Result<bool, ClientError> {
+    // Release 0.1 does not name itself either, but it has keyspaces.
+    if !client.read(&pb::StatusRequest {}).await?.release.is_empty() {
+        return Ok(false);
+    }
+    match client.read(&KeyspaceListRequest::default()).await {
+        Err(error) if may_pass(&error) => Err(error),
+        answer => Ok(answer.is_err_and(|error| error.is_unimplemented())),
+    }
+}
 
 /// Fails if the source could take writes after it is closed.
 pub(super) async fn check(source: &Client) -> Result<(), ClientError> {
-    let status = source.read(&pb::StatusRequest {}).await?;
-    // Release 0.1 does not name itself either, but it has keyspaces.
-    let is_etcd = status.release.is_empty()
-        && source.read(&KeyspaceListRequest::default()).await.is_err_and(|error| error.is_unimplemented());
-    if is_etcd || status.level >= READ_ONLY_ALARM {
+    if source.read(&pb::StatusRequest {}).await?.level >= READ_ONLY_ALARM || is_etcd(source).await? {
         return Ok(());
     }
     Err(ClientError::Input(format!(

@@ -5,14 +5,17 @@ use quorate_api::proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use quorate_client::{Client, ClientError};
 use tonic::Code;
 
-use super::{RETRY_INTERVAL, ZERO, after, arguments, endpoints, revision, say};
+use super::gate::Gate;
+use super::{RETRY_INTERVAL, ZERO, after, arguments, endpoints, may_pass, protection, revision, say};
 use crate::commands::load::Load;
 
 /// The revision of a store that has never been written.
 pub(super) const EMPTY: i64 = 1;
 
-/// The number of keys that are compared between the source and target clusters at a time.
-const PAGE: i64 = 5000;
+/// The clusters are compared in pages. Their length follows the size of the values, within these limits.
+const FIRST_PAGE: usize = 16;
+const MAX_PAGE: usize = 2000;
+const PAGE_BYTES: usize = 4 << 20;
 
 /// Waits until the target cluster answers. So the operator can start this command first, and an etcd target
 /// afterwards. The command then renews the target's leases as soon as the target is up, before they can
@@ -32,56 +35,28 @@ pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
     }
 }
 
-/// Who may use a cluster or keyspace.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Access {
-    Open,
-    OwnUsers,
-    ClusterUsers,
-    Application,
-}
-
-async fn access(client: &Client) -> Result<Access, ClientError> {
-    Ok(match client.read(&pb::AuthStatusRequest {}).await {
-        Ok(status) if status.application => Access::Application,
-        Ok(status) if status.cluster_users => Access::ClusterUsers,
-        Ok(status) if status.enabled => Access::OwnUsers,
-        // etcd 3.4 does not tell. A snapshot brings its users along.
-        Err(error) if !error.is_unimplemented() => return Err(error),
-        _ => Access::Open,
-    })
-}
-
 /// Checks that the target protects the data as the source does, and fills it if it is empty.
-pub(super) async fn prepare(source: &Client, target: &Client, may_open: bool) -> Result<(), ClientError> {
+pub(super) async fn prepare(
+    source: &Client,
+    target: &Client,
+    gate: &Gate<'_>,
+    may_open: bool,
+) -> Result<(), ClientError> {
     let needs_snapshot = revision(target).await? <= EMPTY && revision(source).await? > EMPTY;
-    let lack = match (access(source).await?, access(target).await?) {
-        (Access::Open, _) | (_, Access::Application) => None,
-        // A snapshot replaces the target's own users with the source's.
-        (Access::OwnUsers, _) if needs_snapshot => None,
-        (_, Access::OwnUsers) if !needs_snapshot => None,
-        (Access::Application, _) => Some("belongs to an application, and the target does not"),
-        (_, Access::ClusterUsers) => None,
-        (Access::OwnUsers, _) => Some("has authentication on, and the target has not"),
-        (Access::ClusterUsers, _) => Some("is a closed keyspace, and the target is not"),
-    };
-    if let Some(lack) = lack.filter(|_| !may_open) {
-        return Err(ClientError::Input(format!(
-            "the source {lack}, so more clients could read the copy: name a target that does not allow that, or \
-             add --accept-open-target; nothing was copied"
-        )));
+    if !may_open {
+        protection::check(source, target, needs_snapshot).await?;
     }
-    if needs_snapshot { load(source, target).await } else { Ok(()) }
+    if needs_snapshot { gate.fill(load(source, target, may_open)).await } else { Ok(()) }
 }
 
 /// Streams a snapshot of the source into the target, which must be a Quorate keyspace that has never been
 /// written.
-async fn load(source: &Client, target: &Client) -> Result<(), ClientError> {
+async fn load(source: &Client, target: &Client, may_open: bool) -> Result<(), ClientError> {
     say("the target is empty: loading a snapshot of the source");
     let connection = source.connect().await?;
     let refused = |status| connection.refused(&status);
     let mut snapshot = connection.receive(&pb::SnapshotRequest {}).await.map_err(refused)?;
-    let mut load = Load::begin(target, true).await.map_err(|error| restored(error, source))?;
+    let mut load = Load::begin(target, true, may_open).await.map_err(|error| restored(error, source))?;
     while let Some(pb::SnapshotResponse { blob, .. }) = snapshot.next().await.map_err(refused)? {
         if !load.send(blob).await {
             break;
@@ -128,15 +103,23 @@ async fn page(
     client: &Client,
     from: &bytes::Bytes,
     revision: i64,
+    limit: usize,
 ) -> Result<(Vec<KeyValue>, bool), ClientError> {
-    let (key, range_end, limit) = (from.clone(), ZERO, PAGE);
-    let request = pb::RangeRequest { key, range_end, limit, revision, keys_only: true, ..Default::default() };
+    let key = from.clone();
+    let request =
+        pb::RangeRequest { key, range_end: ZERO, limit: limit as i64, revision, ..Default::default() };
     let answer = client.read(&request).await?;
     Ok((answer.kvs, answer.more))
 }
 
+/// Returns true if a shorter page may succeed.
+fn may_be_too_large(error: &ClientError) -> bool {
+    let is_exhausted = matches!(error, ClientError::Refused { code: Code::ResourceExhausted, .. });
+    is_exhausted || error.says("too large") || may_pass(error)
+}
+
 /// Checks that at the target cluster's revision `at`, source and target have the same keys, with the same
-/// create and mod revisions.
+/// values, leases and revisions.
 pub(super) async fn check_history(source: &Client, target: &Client, at: i64) -> Result<(), ClientError> {
     let other = |why: &str| {
         Err(ClientError::Input(format!(
@@ -149,9 +132,16 @@ pub(super) async fn check_history(source: &Client, target: &Client, at: i64) -> 
         return other(&format!("it is at revision {at}, and the source at {newest}"));
     }
     let (mut from, mut more) = (ZERO, at > EMPTY);
+    let mut limit = FIRST_PAGE;
     while more {
-        let theirs = page(source, &from, at).await.map_err(|error| explain(error, source))?;
-        let ours = page(target, &from, at).await?;
+        let theirs = async { page(source, &from, at, limit).await.map_err(|error| explain(error, source)) };
+        let (theirs, ours) = match tokio::try_join!(theirs, page(target, &from, at, limit)) {
+            Err(error) if limit > 1 && may_be_too_large(&error) => {
+                limit = limit.div_ceil(FIRST_PAGE);
+                continue;
+            }
+            pages => pages?,
+        };
         if theirs != ours {
             let differing = theirs.0.iter().zip(&ours.0).find(|(theirs, ours)| theirs != ours);
             let key = differing.map(|(theirs, _)| &theirs.key).or(theirs
@@ -162,6 +152,8 @@ pub(super) async fn check_history(source: &Client, target: &Client, at: i64) -> 
             let key = key.map_or_else(String::new, |key| String::from_utf8_lossy(key).into_owned());
             return other(&format!("they differ at the key {key}, as of revision {at}"));
         }
+        let bytes: usize = theirs.0.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+        limit = (limit * PAGE_BYTES / bytes.max(1)).clamp(1, MAX_PAGE.min(2 * limit));
         more = theirs.1;
         from = theirs.0.last().map_or(ZERO, |last| after(&last.key));
     }

@@ -129,8 +129,8 @@ fn next_renewal(ttl: i64) -> Instant {
 
 fn ended(id: i64) -> ClientError {
     ClientError::Input(format!(
-        "the time of lease {id:016x} is up at the target. If an earlier move has closed it, restart all its members, which gives \
-         every lease its time again, and repeat this; otherwise fill it again"
+        "the time of lease {id:016x} is up at the target. If it is closed, restart all its members, which gives every \
+         lease its time again, and repeat this; otherwise fill it again"
     ))
 }
 

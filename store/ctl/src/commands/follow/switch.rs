@@ -3,15 +3,26 @@
 
 use std::time::Duration;
 
-use quorate_api::proto::etcdserverpb as pb;
-use quorate_client::{Client, ClientError};
+use quorate_api::{FOLLOWING, MOVED};
+use quorate_client::{Client, ClientError, Endpoint};
 
+use super::compaction::is_compacted;
 use super::copy::Copier;
-use super::{Changes, Following, Move, alarm, arguments, endpoints, fence, revision, same_cluster, say};
+use super::{
+    Changes, Following, Move, RETRY_INTERVAL, alarm, arguments, fence, interrupted, members, opening,
+    revision, same_cluster, say, users,
+};
 
 /// The longest time that the source cluster may be closed to writes while its clients are moved to the
 /// target. After that, the attempt is abandoned, and the source accepts writes again.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What is left to do once the source is closed, and the target has everything.
+pub(super) struct Handover {
+    last: i64,
+    /// The members of an etcd source.
+    members: Vec<Endpoint>,
+}
 
 /// Undoes a switch that has begun. Returns a message for the operator, which says whether the source takes
 /// writes, and what to do if it does not.
@@ -24,15 +35,12 @@ pub(super) async fn roll_back(following: &Following) -> String {
 
 async fn reopen_source(following: &Following) -> String {
     let stage = following.moving.get();
-    let remedy = format!(
-        "`quorate alarm disarm --reopen --endpoints {}` opens it",
-        arguments(&following.source, "--keyspace")
-    );
+    let remedy = opening(&following.source);
     if following.was_source_closed {
-        return format!("the source stays closed, as an earlier move has left it: {remedy}");
+        return "the source stays closed, as an earlier move has left it".to_owned();
     }
     let open = "the clients are still at the source, which takes writes again; nothing was lost";
-    match alarm::restore(&following.source, false).await {
+    match alarm::restore(&following.source, MOVED, false).await {
         Ok(()) if stage == Move::Closing => {
             format!("{open}. If the unconfirmed request to close it takes effect later, {remedy}")
         }
@@ -41,44 +49,7 @@ async fn reopen_source(following: &Following) -> String {
     }
 }
 
-/// Checks that the source and target clusters agree on users and roles. Users and roles are copied only with
-/// the initial snapshot, because the API does not return passwords.
-pub(super) async fn check_users(source: &Client, target: &Client) -> Result<(), ClientError> {
-    let mut found = Vec::new();
-    for client in [source, target] {
-        match client.read(&pb::AuthStatusRequest {}).await {
-            Ok(status) => found.push((status.enabled && !status.cluster_users, status.auth_revision)),
-            Err(error) if error.is_unimplemented() => return check_no_users([source, target]).await,
-            Err(error) => return Err(error),
-        }
-    }
-    let [(enabled, revision), (is_enabled, has)] = found[..] else { return Ok(()) };
-    if (enabled, revision) == (is_enabled, has) {
-        return Ok(());
-    }
-    Err(ClientError::Input(format!(
-        "users or roles have changed at the source since the target was filled: `quorate auth status` tells {revision} there and \
-         {has} at the target. Make the same changes at the target, or fill it again, and repeat this; the clients are still at the \
-         source"
-    )))
-}
-
-/// etcd 3.4 has no auth status, so a password that was changed meanwhile could not be noticed.
-async fn check_no_users(clients: [&Client; 2]) -> Result<(), ClientError> {
-    for client in clients {
-        if !client.read(&pb::AuthUserListRequest {}).await?.users.is_empty() {
-            return Err(ClientError::Input(
-                "etcd 3.4 does not tell whether its users have changed since the target was filled: upgrade \
-                 it to 3.5, and repeat this; the clients are still at the source"
-                    .into(),
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Closes the source to writes, and copies its remaining changes. Returns once clients can write to the
-/// target.
+/// Closes the source to writes, and copies its remaining changes. [`hand_over`] does the rest.
 pub(super) async fn switch(
     following: &Following,
     copier: &mut Copier,
@@ -88,12 +59,13 @@ pub(super) async fn switch(
     // Log in again, so that the token does not expire while the source is closed.
     source.start_over();
     leases.check_ttls().await?;
-    check_users(source, target).await?;
+    let members = members::find(source).await?;
+    users::check(source, target).await?;
     following.moving.set(Move::Closing);
     let moved = async {
-        alarm::set_closed(source, true).await?;
+        alarm::set(source, MOVED, true).await?;
         following.moving.set(Move::Begun);
-        if alarm::is_closed(target).await? {
+        if alarm::is_raised(target, MOVED).await? {
             return Err(same_cluster());
         }
         loop {
@@ -101,7 +73,7 @@ pub(super) async fn switch(
             copier.copy_until(last, changes).await?;
             leases.align(last).await?;
             leases.correct_ttls().await?;
-            check_users(source, target).await?;
+            users::check_revisions(source, target).await?;
             if revision(source).await? == last {
                 return leases.renew_all().await.map(|()| last);
             }
@@ -115,18 +87,71 @@ pub(super) async fn switch(
         Err(error) => return Err(ClientError::Explained(Box::new(error), roll_back(following).await)),
     };
     following.moving.set(Move::Done);
-    report_move(source, target, last);
+    following.handover.set(Some(Handover { last, members }));
     Ok(())
 }
 
-fn report_move(source: &Client, target: &Client, last: i64) {
+/// Opens the target to clients, after an etcd source has stopped. Nothing is rolled back from here on: the
+/// target may have been opened although the answer is lost.
+pub(super) async fn hand_over(following: &Following, handover: &Handover) -> Result<(), ClientError> {
+    let Following { source, target, .. } = following;
+    let opened = async {
+        await_end_of_etcd(following, handover).await?;
+        if following.is_target_closed { alarm::restore(target, FOLLOWING, false).await } else { Ok(()) }
+    };
+    if let Err(error) = opened.await {
+        let mut rest = "the source stays closed, and the same command completes the move".to_owned();
+        if following.is_target_closed {
+            rest += &format!(". If the source has stopped, the target has everything: {}", opening(target));
+        }
+        return Err(ClientError::Explained(Box::new(error), rest));
+    }
+    report_move(source, target, handover);
+    Ok(())
+}
+
+async fn await_end_of_etcd(following: &Following, handover: &Handover) -> Result<(), ClientError> {
+    let Following { source, target, leases, is_target_closed, .. } = following;
+    if handover.members.is_empty() {
+        return Ok(());
+    }
+    let members = Vec::from_iter(handover.members.iter().map(ToString::to_string)).join(", ");
+    let mut request = format!(
+        "everything is copied, and etcd refuses writes. Stop etcd now, and keep its data: it still answers reads \
+         and renews leases. Waiting until these members refuse connections: {members}"
+    );
+    if *is_target_closed {
+        request += &format!("\n  If their machines are off, so that they cannot: {}", opening(target));
+    }
+    let opened_by_hand = async {
+        while !matches!(alarm::is_raised(target, FOLLOWING).await, Ok(false)) {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = members::until_stopped(source, &handover.members, &request) => {}
+        () = opened_by_hand, if *is_target_closed => {
+            // Without --keep-history, the target has skipped revisions.
+            if is_compacted(target, handover.last).await? {
+                return Err(ClientError::Input("the move was given up at the target".into()));
+            }
+        }
+        () = interrupted() => return Err(ClientError::Input("the clients have not moved".into())),
+    }
+    // Opening a closed target renews its leases.
+    if *is_target_closed { Ok(()) } else { alarm::retry(target, || leases.renew_all()).await }
+}
+
+fn report_move(source: &Client, target: &Client, Handover { last, members }: &Handover) {
     let [from, to] = [source, target].map(|client| arguments(client, "--keyspace"));
-    say(&format!("moved at revision {last}: everything is at {to}, and {from} refuses writes"));
+    let state = if members.is_empty() { "refuses clients" } else { "must stay stopped" };
+    say(&format!("moved at revision {last}: everything is at {to}, and {from} {state}"));
     eprintln!(
-        "  To go back with all that is written from now on: restart the members of {}, and then\n    quorate follow --from {} \
-         --to {} --switch\n  To go back without it: quorate alarm disarm --reopen --endpoints {from}",
-        endpoints(source),
+        "  To go back with all that is written from now on:\n    quorate follow --from {} --to {} --switch",
         arguments(target, "--from-keyspace"),
         arguments(source, "--to-keyspace"),
     );
+    if members.is_empty() {
+        eprintln!("  To go back without it: quorate alarm disarm --reopen --endpoints {from}");
+    }
 }

@@ -12,7 +12,7 @@ use quorate_budget::Charge;
 use quorate_egress::Rope;
 use tonic::Status;
 
-use quorate_etcd_memory::{CALL_BYTES, ClientMemory, GUARANTEED_BYTES, STALL_TIMEOUT, Unwritten};
+use crate::{CALL_BYTES, ClientMemory, GUARANTEED_BYTES, STALL_TIMEOUT, Unwritten};
 
 /// The channel on which a call is answered.
 pub trait Reply: Send + 'static {
