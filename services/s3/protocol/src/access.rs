@@ -24,6 +24,7 @@
 //! when its body has arrived, a copy when its bytes are stored, and a download before each piece.
 
 pub mod acl;
+mod buckets;
 mod circumstances;
 mod facts;
 mod objects;
@@ -47,6 +48,7 @@ use crate::keys::{AccessKey, KeyError, Keys};
 use crate::text::from_xml;
 use crate::{MasterKeys, is_bucket_name};
 use acl::{ACLS, BucketAcls};
+pub use buckets::{ListedBucket, Regions};
 pub use circumstances::{Caller, Circumstances};
 pub use facts::Write;
 pub use objects::{Found, Move, at_delete_marker};
@@ -157,18 +159,6 @@ impl Gate {
         self.rights(caller, bucket).await?.open(action, on).await
     }
 
-    /// Lists the buckets for which the caller has a grant.
-    pub async fn buckets(
-        &self,
-        caller: Caller<'_>,
-        is_wanted: impl Fn(&str) -> bool,
-        limit: usize,
-    ) -> S3Result<(Vec<(String, u64)>, bool)> {
-        let id = caller.id.ok_or_else(|| s3_error!(AccessDenied, "only a signed request lists buckets"))?;
-        let key = self.key(id).await?;
-        self.files.list_buckets(|name| is_wanted(name) && key.access(name).is_some(), limit).await.or_s3()
-    }
-
     pub async fn has_bucket(&self, name: &str) -> S3Result<bool> {
         match async { self.files.bucket(name).await?.info().await }.await {
             Err(Error::NoSuchBucket) => Ok(false),
@@ -222,10 +212,8 @@ impl Gate {
     /// Returns a bucket's region, unless it is the default or cannot be read. It is only a label: a signature
     /// for any region is accepted.
     pub async fn region(&self, bucket: &str) -> Option<HeaderValue> {
-        match &*self.locations.get(bucket, || self.read_document(bucket, LOCATION)).await.ok()?? {
-            b"EU" => Some(HeaderValue::from_static("eu-west-1")),
-            name => HeaderValue::from_bytes(name).ok(),
-        }
+        let location = self.locations.get(bucket, || self.read_document(bucket, LOCATION)).await.ok()??;
+        HeaderValue::from_str(&buckets::region_of(&location)).ok()
     }
 
     /// Returns a bucket's lifecycle rules, for the headers that say when an object expires.

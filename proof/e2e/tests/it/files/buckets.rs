@@ -1,5 +1,7 @@
-//! Tests setting the number of replicas for a single bucket, and the reporting of a bucket's size.
+//! Tests setting the number of replicas for a single bucket, and the reporting of a bucket's size,
+//! region and creation time.
 
+use quorate_harness::s3::{Request, elements};
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use serde_json::{Value, json};
 
@@ -87,4 +89,41 @@ fn the_size_of_a_bucket_and_the_space_of_the_members_are_shown() {
     assert!(log.contains(r#"role or leader changed group="bucket one""#), "{log}");
     let is_number = |rest: &str| rest.starts_with(|first: char| first.is_ascii_digit());
     assert!(!log.split(" group=").skip(1).any(|rest| is_number(rest.trim_start_matches('"'))), "{log}");
+}
+
+#[test]
+fn buckets_are_listed_in_their_regions() {
+    let store = Store::of(Cluster::start(Store::setup(1, "raft")));
+    for (name, location) in [("eu-a", "eu-west-1"), ("eu-b", "eu-north-1"), ("eu-c", "EU")] {
+        let constraint = format!("<LocationConstraint>{location}</LocationConstraint>");
+        let body = format!("<CreateBucketConfiguration>{constraint}</CreateBucketConfiguration>");
+        let request = Request::new("PUT", &format!("/{name}")).body(body.as_bytes());
+        store.roaming(0).retry(|client| client.send(&request));
+    }
+    let list = |query: &[(&str, &str)], element: &str| {
+        let request = query.iter().fold(Request::new("GET", "/"), |it, (name, value)| it.query(name, value));
+        elements(&store.roaming(0).retry(|client| client.send(&request)).text(), element)
+    };
+    let ireland = ("bucket-region", "eu-west-1");
+    let one = ("max-buckets", "1");
+    assert_eq!(list(&[ireland], "Name"), ["eu-a", "eu-c"]);
+    assert_eq!(list(&[("bucket-region", "us-east-1")], "Name"), [BUCKET]);
+    assert_eq!(list(&[("prefix", "eu-")], "BucketRegion"), ["eu-west-1", "eu-north-1", "eu-west-1"]);
+    assert_eq!(list(&[ireland, one], "ContinuationToken"), ["eu-a"]);
+    assert_eq!(list(&[ireland, one, ("continuation-token", "eu-a")], "Name"), ["eu-c"]);
+}
+
+#[test]
+fn a_listing_does_not_guess_the_date_of_a_bucket_without_a_running_replica() {
+    let mut store = Store::start("raft");
+    store.cluster.ok(0, &words("files bucket create one --replicas 1"));
+    await_replicas(&store.cluster, "one", 1);
+    let replica = bucket(&store.cluster, 0, "one")["replicas"][0].take();
+    let id = |at| u64::from_str_radix(&store.cluster.id(at, 0), 16).expect("an id");
+    let holder = (0..3).find(|at| replica == id(*at)).expect("a member");
+    store.cluster.kill(holder);
+    let others = Request::new("GET", "/").query("prefix", BUCKET);
+    assert_eq!(elements(&store.roaming(0).retry(|client| client.send(&others)).text(), "Name"), [BUCKET]);
+    let refusal = store.roaming(0).once(|client| client.send(&Request::new("GET", "/"))).expect_err("a date");
+    assert!(refusal.is_transient() && refusal.to_string().contains("the bucket one"), "{refusal}");
 }

@@ -8,7 +8,7 @@ use s3s::{S3Result, s3_error};
 use super::Call;
 use super::acl::owner;
 use super::tags::bucket_tags;
-use crate::access::{CORS, LOCATION, MFA_DELETE, TAGS};
+use crate::access::{CORS, LOCATION, ListedBucket, MFA_DELETE, Regions, TAGS};
 use crate::action::{Action, Resource};
 use crate::cache::await_expiry;
 use crate::cors;
@@ -70,15 +70,18 @@ impl Call<'_> {
         };
         let (prefix, after) =
             (input.prefix.as_deref().unwrap_or_default(), input.continuation_token.as_deref());
-        let has_parameter = input != ListBucketsInput::default();
-        let is_our_region = input.bucket_region.as_deref().is_none_or(|region| region == REGION);
-        let is_wanted = |name: &str| is_our_region && name.starts_with(prefix) && Some(name) > after;
-        let (buckets, has_more) = self.gate.buckets(self.caller(), is_wanted, limit).await?;
-        let continuation_token = buckets.last().filter(|_| has_more).map(|(name, _)| name.clone());
-        let listed = |(name, created_ms)| dto::Bucket {
+        let regions = match &input.bucket_region {
+            Some(region) => Regions::Only(region),
+            None if input == ListBucketsInput::default() => Regions::Omitted,
+            None => Regions::Shown,
+        };
+        let is_wanted = |name: &str| name.starts_with(prefix) && Some(name) > after;
+        let (buckets, has_more) = self.gate.buckets(self.caller(), is_wanted, regions, limit).await?;
+        let continuation_token = buckets.last().filter(|_| has_more).map(|bucket| bucket.name.clone());
+        let listed = |ListedBucket { name, created_ms, region }| dto::Bucket {
             name: Some(name),
             creation_date: Some(timestamp(created_ms)),
-            bucket_region: has_parameter.then(|| REGION.into()),
+            bucket_region: region,
         };
         let buckets = Some(buckets.into_iter().map(listed).collect());
         Ok(ListBucketsOutput { buckets, continuation_token, owner: Some(owner()), prefix: input.prefix })
