@@ -28,7 +28,7 @@ pub struct Defaults {
     /// Remove the prefix, so that a shorter one applies
     #[arg(long, requires = "prefix", group = "change")]
     remove: bool,
-    /// Also if that drops messages that are ready now
+    /// Also if that could drop messages that the queues have now
     #[arg(long, requires = "prefix")]
     force: bool,
 }

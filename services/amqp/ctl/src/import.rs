@@ -44,7 +44,7 @@ pub struct Import {
     /// Leave out what is not supported, instead of refusing the file
     #[arg(long)]
     skip_unsupported: bool,
-    /// Also set defaults that drop messages which are ready now
+    /// Also set defaults that could drop messages which the queues have now
     #[arg(long)]
     force: bool,
 }

@@ -94,7 +94,7 @@ fn waiting_dead_letters(led: &[Arc<VirtualHostReplica>]) -> Family {
     };
     Family {
         name: "quorate_amqp_waiting_dead_letters",
-        help: "Dead letters that no queue has taken yet",
+        help: "Dead letters and due delayed messages that no queue has taken yet",
         kind: Gauge,
         samples: led.iter().filter_map(sample).collect(),
     }

@@ -103,10 +103,8 @@ pub struct DeadLetterRoute {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
     AtMostOnce,
+    /// The default from level 8 on.
     AtLeastOnce,
-    /// The default from level 8 on. It is `AtLeastOnce`, but an exchange can filter letters out by its
-    /// bindings, and a full queue can pass them on with `reject-publish-dlx`.
-    UnlessFiltered,
 }
 
 pub struct ConsumerRules {
@@ -120,7 +118,7 @@ layout!(struct QueueRules {
 });
 layout!(enum Overflow "virtual host: overflow" { 0 => DropHead, 1 => RejectPublish, 2 => RejectPublishDlx });
 layout!(struct DeadLetterRoute { exchange, routing_key, strategy });
-layout!(enum Strategy "virtual host: strategy" { 0 => AtMostOnce, 1 => AtLeastOnce, 2 => UnlessFiltered });
+layout!(enum Strategy "virtual host: strategy" { 0 => AtMostOnce, 1 => AtLeastOnce });
 
 /// A value, or the end of the error text that refuses it.
 type Parsed<T> = Result<T, String>;
@@ -224,7 +222,7 @@ impl DeadLetterRoute {
         let strategy =
             arguments.get("x-dead-letter-strategy", |it| choice(it, &strategies, "invalid_dlx_strategy"))?;
         let default =
-            if arguments.level < QUEUE_SAFEGUARDS { Strategy::AtMostOnce } else { Strategy::UnlessFiltered };
+            if arguments.level < QUEUE_SAFEGUARDS { Strategy::AtMostOnce } else { Strategy::AtLeastOnce };
         let strategy = strategy.unwrap_or(default);
         Ok(exchange.map(|exchange| DeadLetterRoute { exchange, routing_key, strategy }))
     }

@@ -63,7 +63,7 @@ use messages::Messages;
 use records::{ListId, QueueId, Tally};
 use timers::Timers;
 pub use topology::Defaults;
-use topology::Topology;
+use topology::{IsBusy, Topology};
 use transfer::Import;
 
 /// The store is compacted when about this much is obsolete. A checkpoint writes what is not compacted yet.
@@ -99,6 +99,13 @@ struct Content {
 impl Content {
     fn has_safeguards(&self) -> bool {
         self.level >= QUEUE_SAFEGUARDS
+    }
+
+    /// From level 8 on, an auto-delete exchange outlives its last binding if it still delays messages.
+    fn remove_from_topology<T>(&mut self, remove: impl FnOnce(&mut Topology, IsBusy) -> T) -> T {
+        let has_safeguards = self.has_safeguards();
+        let is_busy = |exchange| has_safeguards && self.timers.first_delayed_by(exchange).is_some();
+        remove(&mut self.topology, &is_busy)
     }
 
     /// Returns true if the postponed letters of a list are in a queue or a [remnant](letters).

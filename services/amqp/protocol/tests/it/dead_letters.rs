@@ -11,6 +11,7 @@ use crate::client::{
     reject, short, table, to,
 };
 use crate::cluster::{Cluster, START_MS};
+use crate::defaults::set;
 
 const NO_ROOM: (&str, Value) = ("x-max-length", I32(0));
 const AT_LEAST_ONCE: (&str, Value) = ("x-dead-letter-strategy", Value::String(b"at-least-once"));
@@ -29,7 +30,7 @@ fn every_drop_is_counted_by_its_reason() {
         declare_with("expiring", [("x-message-ttl", I32(0))]),
         declare_with("full", [NO_ROOM]),
         declare_with("refusing", [NO_ROOM, ("x-overflow", "reject-publish".into())]),
-        declare_with_dead_letters("circle", "circle", &[NO_ROOM]),
+        declare_with_dead_letters("circle", "circle", &[NO_ROOM, AT_MOST_ONCE]),
         declare_with_dead_letters("astray", "absent", &[NO_ROOM, AT_MOST_ONCE]),
         declare_with("q", [("x-delivery-limit", I32(0))]),
     ]);
@@ -100,12 +101,80 @@ fn large_dead_letters_take_steps_in_their_order_and_queues_take_turns() {
 fn a_chain_that_fills_the_history_is_taken_for_a_cycle() {
     let link = |at: usize| declare_with_dead_letters(&at.to_string(), &(at + 1).to_string(), &[NO_ROOM]);
     let last = MAX_DEATHS.to_string();
-    let (mut cluster, client) = Cluster::with_queues((0..MAX_DEATHS).map(link).chain([declare(&last)]));
+    let end = declare_with_dead_letters(&last, "further", &[]);
+    let (mut cluster, client) = Cluster::with_queues((0..MAX_DEATHS).map(link).chain([end]));
     cluster.publish(client, "0", ["too far"]);
     cluster.publish(client, "1", ["arrives"]);
     let [letter] = &cluster.take_all(client, &last)[..] else { panic!("not one dead letter") };
     assert_eq!((letter.body(), letter.deaths().len()), (&b"arrives"[..], MAX_DEATHS - 1));
-    assert_eq!(dropped(&cluster), [("cycle", 1)]);
+    assert_eq!((dropped(&cluster), cluster.members[0].state.waiting_dead_letters()), (vec![], 1));
+}
+
+#[test]
+fn from_level_8_on_a_letter_that_would_circle_waits() {
+    for (is_upgraded, strategy, waiting) in [
+        (true, &[][..], 1),
+        (true, &[AT_LEAST_ONCE], 1),
+        (true, &[AT_MOST_ONCE], 0),
+        (false, &[AT_LEAST_ONCE], 0),
+    ] {
+        let rules = [strategy, &[("x-message-ttl", I32(500))]].concat();
+        let (mut cluster, client) = Cluster::at_level_7(2).and_queues([
+            declare_with_dead_letters("a", "b", &rules),
+            declare_with_dead_letters("b", "a", &rules),
+        ]);
+        if is_upgraded {
+            cluster.raise_level();
+        }
+        cluster.publish(client, "a", ["m"]);
+        cluster.run_for(600);
+        let entries = cluster.log.len();
+        cluster.run_for(360);
+        assert!(cluster.log.len() <= entries + 4, "it is tried once in 3 minutes");
+        assert_eq!(cluster.members[0].state.waiting_dead_letters(), waiting);
+        assert_eq!(dropped(&cluster), Vec::from_iter((waiting == 0).then_some(("cycle", 1))));
+    }
+}
+
+#[test]
+fn letters_wait_until_their_target_is_exempt_from_the_defaults_that_make_them_circle() {
+    let (mut cluster, client) = Cluster::with_queues(["orders", "orders-failed"].map(declare));
+    let defaults = [
+        ("x-message-ttl", I32(500)),
+        ("x-dead-letter-exchange", "".into()),
+        ("x-dead-letter-routing-key", "orders-failed".into()),
+    ];
+    set(&mut cluster, "orders", &defaults).unwrap();
+    cluster.publish(client, "orders", ["1", "2"]);
+    cluster.run_for(10);
+    let summary = cluster.members[0].state.queues("orders-failed", 0).next().unwrap();
+    assert_eq!((summary.ready, summary.unacknowledged), (0, 2));
+    set(&mut cluster, "orders-failed", &[]).unwrap();
+    assert_eq!(collect(&mut cluster, client, "orders-failed"), ["1", "2"]);
+}
+
+#[test]
+fn letters_with_a_mistyped_routing_key_wait_until_it_is_corrected() {
+    let route = |key: &'static str| {
+        [("x-dead-letter-exchange", "amq.direct".into()), ("x-dead-letter-routing-key", key.into())]
+    };
+    for is_declared_anew in [false, true] {
+        let (mut cluster, client) = Cluster::with_queues(["q", "dead"].map(declare));
+        cluster.call(client, bind("dead", "amq.direct", "failed"));
+        set(&mut cluster, "q", &route("failed")).unwrap();
+        cluster.publish(client, "q", ["1", "2", "3"]);
+        set(&mut cluster, "q", &route("typo")).unwrap();
+        reject_all(&mut cluster, client, 3);
+        cluster.run_for(10);
+        assert_eq!(cluster.members[0].state.waiting_dead_letters(), 3);
+        if is_declared_anew {
+            cluster.call(client, QueueDelete { queue: short("q"), ..Default::default() });
+            cluster.call(client, declare_with("q", route("failed")));
+        } else {
+            set(&mut cluster, "q", &route("failed")).unwrap();
+        }
+        assert_eq!(collect(&mut cluster, client, "dead"), ["1", "2", "3"]);
+    }
 }
 
 #[test]
@@ -209,18 +278,18 @@ fn from_level_8_on_dead_letters_wait_for_a_full_queue_by_default() {
 }
 
 #[test]
-fn dead_letters_wait_for_their_exchange_and_its_binding_but_it_can_filter_later_ones() {
+fn dead_letters_wait_for_their_exchange_and_its_binding() {
     let (mut cluster, client) =
         Cluster::with_queues([declare_with("q", [("x-dead-letter-exchange", "x".into()), NO_ROOM])]);
     cluster.publish(client, "q", ["1", "2"]);
     cluster
         .call(client, ExchangeDeclare { exchange: short("x"), kind: short("fanout"), ..Default::default() });
-    cluster.publish(client, "q", ["filtered"]);
+    cluster.publish(client, "q", ["3"]);
     cluster.run_for(10);
     cluster.call(client, declare("dead"));
     cluster.call(client, bind("dead", "x", ""));
-    assert_eq!(collect(&mut cluster, client, "dead"), ["1", "2"]);
-    assert_eq!(dropped(&cluster), [("unroutable", 1)]);
+    assert_eq!(collect(&mut cluster, client, "dead"), ["1", "2", "3"]);
+    assert_eq!(dropped(&cluster), []);
 }
 
 #[test]

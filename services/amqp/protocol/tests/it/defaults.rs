@@ -3,7 +3,7 @@
 use quorate_amqp_wire::Value::{self, I32};
 use quorate_queues::{Action, DefaultsChange};
 
-use crate::client::{declare, declare_with, error, get, names, short};
+use crate::client::{declare, declare_with, error, get, names, reject, short};
 use crate::cluster::Cluster;
 
 fn change(
@@ -74,7 +74,7 @@ fn only_a_forced_change_drops_ready_messages() {
 
 #[test]
 fn a_new_limit_makes_dead_letters_of_waiting_messages() {
-    let (mut cluster, client) = Cluster::with_queues(["q", "dead"].map(declare));
+    let (mut cluster, client) = Cluster::at_level_7(1).and_queues(["q", "dead"].map(declare));
     cluster.publish(client, "q", ["1", "2", "3"]);
     let route = [("x-dead-letter-exchange", "".into()), ("x-dead-letter-routing-key", "dead".into())];
     change(&mut cluster, "q", Some(&[route[0], route[1], ("x-max-length", I32(1))]), true).unwrap();
@@ -89,6 +89,35 @@ fn a_new_limit_makes_dead_letters_of_waiting_messages() {
     }
     change(&mut cluster, "q", Some(&[("x-dead-letter-exchange", "amq.direct".into())]), false).unwrap();
     assert_eq!(cluster.take_bodies(client, "q"), ["3"]);
+}
+
+#[test]
+fn only_a_forced_change_endangers_unacknowledged_messages() {
+    let (mut cluster, client) = Cluster::with_queues(["q", "dead"].map(declare));
+    let exchange = ("x-dead-letter-exchange", Value::from(""));
+    let key = ("x-dead-letter-routing-key", Value::from("dead"));
+    let at_most_once = ("x-dead-letter-strategy", Value::from("at-most-once"));
+    set(&mut cluster, "q", &[exchange, key]).unwrap();
+    cluster.publish(client, "q", ["1", "2", "3"]);
+    (0..3).for_each(|_| _ = cluster.call(client, get("q")));
+    for arguments in [
+        &[][..],
+        &[("x-max-length", I32(1))],
+        &[exchange, key, ("x-max-length", I32(2))],
+        &[exchange, key, ("x-max-length-bytes", I32(2))],
+        &[exchange, key, ("x-expires", I32(9))],
+        &[("x-dead-letter-exchange", "amq.direct".into()), key, at_most_once],
+    ] {
+        let result = set(&mut cluster, "q", arguments);
+        assert!(result.is_err_and(|why| why.contains("could drop messages")), "{arguments:?}");
+    }
+    let enough = [exchange, key, at_most_once, ("x-max-length", I32(3)), ("x-max-length-bytes", I32(3))];
+    set(&mut cluster, "q", &enough).unwrap();
+    change(&mut cluster, "q", Some(&[exchange, key, ("x-max-length", I32(1))]), true).unwrap();
+    // A higher limit makes nothing worse.
+    set(&mut cluster, "q", &[exchange, key, ("x-max-length", I32(2))]).unwrap();
+    (1..=3).for_each(|tag| _ = cluster.call(client, reject(tag, true)));
+    assert_eq!(["q", "dead"].map(|queue| cluster.depth(client, queue)), [2, 1]);
 }
 
 #[test]

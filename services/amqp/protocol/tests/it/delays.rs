@@ -62,7 +62,7 @@ fn a_delayed_message_is_confirmed_at_once_and_routed_and_aged_after_its_delay() 
     cluster.call(client, bind("q", "x", "later"));
     cluster.run_for(12);
     let state = &cluster.members[0].state;
-    assert_eq!([DropReason::Unroutable, DropReason::Expired].map(|it| state.dropped(it)), [1, 0]);
+    assert_eq!((state.waiting_dead_letters(), state.dropped(DropReason::Expired)), (1, 0));
     assert_eq!(cluster.depth(client, "q"), 1);
     cluster.run_for(1);
     assert_eq!(cluster.members[0].state.dropped(DropReason::Expired), 1);
@@ -108,6 +108,66 @@ fn deleting_the_exchange_frees_its_messages_in_steps() {
     assert_eq!((state.dropped(DropReason::ExchangeDeleted), state.usage()), (count as u64, Usage::default()));
 }
 
+/// Returns the number of messages that are due, and wait for a queue of `x`.
+fn overdue(cluster: &Cluster) -> Option<u64> {
+    cluster.check_replicas();
+    let mut queues = cluster.members[0].state.queues("", 0);
+    queues.find(|it| &*it.name == "amq.delayed.x").map(|it| it.unacknowledged)
+}
+
+fn delete_queue(cluster: &mut Cluster, client: usize) {
+    cluster.call(client, QueueDelete { queue: short("q"), ..Default::default() });
+}
+
+#[test]
+fn from_level_8_on_a_due_message_waits_for_a_binding_or_a_purge() {
+    for (is_upgraded, is_purged) in [(true, false), (true, true), (false, false)] {
+        let (mut cluster, client) = Cluster::at_level_7(2).and_queues([declare("q")]);
+        cluster.call(client, declare_delaying("x", "topic"));
+        cluster.call(client, bind("q", "x", "a.*"));
+        for (delay, body) in [(500, "1"), (1_500, "2")] {
+            cluster.exchange(client, &delayed(to("x", "a.b"), I32(delay), body));
+        }
+        if is_upgraded {
+            cluster.raise_level();
+        }
+        delete_queue(&mut cluster, client);
+        cluster.run_for(10);
+        assert_eq!(overdue(&cluster), is_upgraded.then_some(2));
+        if is_purged {
+            cluster.call(client, QueuePurge { queue: short("amq.delayed.x"), ..Default::default() });
+        }
+        cluster.call(client, declare("q"));
+        cluster.call(client, BasicConsume { no_ack: true, ..consume("q") });
+        cluster.call(client, bind("q", "x", "a.*"));
+        cluster.run_for(20);
+        let expected: &[&str] = if is_upgraded && !is_purged { &["1", "2"] } else { &[] };
+        // Each has its own attempts, so the later can overtake.
+        let mut bodies = deliveries(&cluster.received(client));
+        bodies.sort();
+        assert_eq!(bodies, expected);
+        assert_eq!((overdue(&cluster), cluster.members[0].state.usage()), (None, Usage::default()));
+    }
+}
+
+#[test]
+fn an_exchange_is_in_use_while_it_delays_messages() {
+    for auto_delete in [false, true] {
+        let (mut cluster, client) = Cluster::with_queues([declare("q")]);
+        cluster.call(client, ExchangeDeclare { auto_delete, ..declare_delaying("x", "fanout") });
+        cluster.call(client, bind("q", "x", ""));
+        cluster.exchange(client, &delayed(to("x", ""), I32(500), "m"));
+        delete_queue(&mut cluster, client);
+        let delete = ExchangeDelete { exchange: short("x"), if_unused: true, ..Default::default() };
+        let other = cluster.connect(0);
+        assert!(error(&cluster.call(other, delete.clone())).1.ends_with("in use"));
+        cluster.run_for(4);
+        assert_eq!(names(&cluster.call(client, delete)), ["exchange.delete_ok"]);
+        cluster.run_for(4);
+        assert_eq!(overdue(&cluster), Some(1));
+    }
+}
+
 #[test]
 fn both_types_of_a_delaying_exchange_are_checked() {
     for (request, why) in [
@@ -144,7 +204,7 @@ fn the_due_delays_of_one_exchange_hold_up_neither_other_exchanges_nor_other_time
     }
     let state = &cluster.members[0].state;
     assert_eq!((state.dropped(DropReason::Expired), state.peek("q").count()), (1, 1));
-    assert!(state.dropped(DropReason::Unroutable) < 10);
+    assert!(state.waiting_dead_letters() < 10);
     cluster.settle();
-    assert_eq!(cluster.members[0].state.dropped(DropReason::Unroutable), 10);
+    assert_eq!(cluster.members[0].state.waiting_dead_letters(), 10);
 }

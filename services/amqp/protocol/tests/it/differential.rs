@@ -27,6 +27,7 @@
 //! | a priority makes a message the head | watches its TTL from the next delivery | watches it at once |
 //! | `x-consumer-timeout` | once a minute, and only of a queue | at once, and also of a consumer |
 //! | a dead letter whose target is full or absent | drops it | keeps it, except with `at-most-once` |
+//! | a dead letter that no binding matches, or that can only circle | drops it | keeps it in the same way |
 //! | `x-death` with 100 entries | lets it grow | drops the oldest, or takes it for a cycle |
 
 mod broker;

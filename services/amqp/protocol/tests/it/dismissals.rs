@@ -80,7 +80,8 @@ fn a_pause_is_no_disuse() {
 
 #[test]
 fn a_letter_of_the_implied_delivery_limit_waits_for_a_queue() {
-    for (arguments, expected) in [(&[QUORUM][..], 1), (&[QUORUM, ("x-delivery-limit", I32(20))], 0)] {
+    let at_most_once = ("x-dead-letter-strategy", "at-most-once".into());
+    for (arguments, expected) in [(&[QUORUM][..], 1), (&[QUORUM, at_most_once], 0)] {
         let arguments = arguments.iter().copied().chain([("x-dead-letter-exchange", "amq.fanout".into())]);
         let request = QueueDeclare { arguments: arguments.collect(), ..declare("q") };
         let (mut cluster, client) = Cluster::with_queues([request]);

@@ -32,7 +32,11 @@ fn assert_idle(cluster: &mut Cluster) {
 
 /// The queue `ballast` fills the virtual host. `q` and `other` are bound to `amq.fanout`.
 pub fn full() -> (Cluster, usize) {
-    let (mut cluster, client) = Cluster::with_queues(
+    fill(Cluster::new(1))
+}
+
+fn fill(cluster: Cluster) -> (Cluster, usize) {
+    let (mut cluster, client) = cluster.and_queues(
         ["ballast", "other", "dead"].map(declare).into_iter().chain([declare_with_dead_letters(
             "q",
             "dead",
@@ -48,7 +52,11 @@ pub fn full() -> (Cluster, usize) {
 #[test]
 fn dead_letters_that_multiply_stop_above_the_quota_and_end_with_their_remnants() {
     let names = ["a", "b", "c", "d", "e"];
-    let rules = [("x-message-ttl", I32(0)), ("x-dead-letter-exchange", "amq.fanout".into())];
+    let rules = [
+        ("x-message-ttl", I32(0)),
+        ("x-dead-letter-exchange", "amq.fanout".into()),
+        ("x-dead-letter-strategy", "at-most-once".into()),
+    ];
     let (mut cluster, client) = Cluster::with_queues(names.map(|name| declare_with(name, rules)));
     names.into_iter().for_each(|queue| _ = cluster.call(client, bind(queue, "amq.fanout", "")));
     cluster.set_quota(MIB as u64);
@@ -99,7 +107,7 @@ fn a_dead_letter_that_only_moves_goes_on_and_a_copy_waits_until_it_is_one() {
 }
 
 #[test]
-fn a_queue_does_not_expire_before_its_dead_letters_have_left() {
+fn a_queue_that_expires_loses_no_dead_letters() {
     let (mut cluster, client) = full();
     let rules = [("x-message-ttl", I32(500)), ("x-expires", I32(1_500))];
     cluster.call(client, declare_with_dead_letters("delay", "dead", &rules));
@@ -114,8 +122,14 @@ fn a_queue_does_not_expire_before_its_dead_letters_have_left() {
 }
 
 #[test]
-fn copies_of_delayed_messages_wait_in_order_for_room_or_end_with_their_exchange() {
-    let (mut cluster, client) = full();
+fn copies_of_delayed_messages_wait_in_order_for_room_and_outlive_their_exchange() {
+    assert_eq!(fate_of_stalled_copies(Cluster::new(1)), (0, 2));
+    assert_eq!(fate_of_stalled_copies(Cluster::at_level_7(1)), (2, 0));
+}
+
+/// Returns how many copies have ended with their exchange, and how many wait for it.
+fn fate_of_stalled_copies(cluster: Cluster) -> (u64, u64) {
+    let (mut cluster, client) = fill(cluster);
     for exchange in ["kept", "deleted"] {
         cluster.call(client, declare_delaying(exchange, "fanout"));
         cluster.call(client, bind("dead", exchange, ""));
@@ -131,7 +145,8 @@ fn copies_of_delayed_messages_wait_in_order_for_room_or_end_with_their_exchange(
     cluster.check_replicas();
     cluster.set_quota(MIB as u64);
     assert_eq!(cluster.take_bodies(client, "dead"), ["1", "2"]);
-    assert_eq!(cluster.members[0].state.dropped(DropReason::ExchangeDeleted), 2);
+    let state = &cluster.members[0].state;
+    (state.dropped(DropReason::ExchangeDeleted), state.waiting_dead_letters())
 }
 
 mod long {

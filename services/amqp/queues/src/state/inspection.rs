@@ -59,7 +59,7 @@ impl<S: Storage> VirtualHost<S> {
         }
     }
 
-    /// Returns the number of dead letters that wait for another attempt or for room.
+    /// Returns the number of dead letters and delayed messages that wait for another attempt or for room.
     pub fn waiting_dead_letters(&self) -> u64 {
         self.content.letters.postponed_total()
     }

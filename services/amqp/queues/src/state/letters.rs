@@ -7,8 +7,12 @@
 //! *remnant* takes its place: an empty queue with the id of the list that has ended. It shows the letters to
 //! operators, who discard them by deleting it, and it ends with the last of them. Without a remnant, letters
 //! that can never be routed would fill the virtual host unseen.
+//!
+//! From level 8 on, a delayed message becomes a letter when it is due. It comes from no queue, so it waits in
+//! a remnant that has the name of its exchange.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 
 use quorate_amqp_wire::ShortString;
 use quorate_protocol::layout;
@@ -26,6 +30,7 @@ pub struct Letter {
     pub message: MessageId,
     pub body_bytes: u32,
     pub queue: QueueId,
+    /// Empty for a delayed message.
     pub queue_name: ShortString,
     /// The queue's list of ready messages, which a purge or a deletion ends.
     pub list: ListId,
@@ -36,6 +41,27 @@ pub struct Letter {
 }
 
 layout!(struct Letter { message, body_bytes, queue, queue_name, list, reason, route, is_postponed });
+
+impl Letter {
+    pub fn is_delayed(&self) -> bool {
+        self.queue_name.is_empty()
+    }
+
+    pub fn remnant_name(&self) -> ShortString {
+        match self.is_delayed() {
+            true => delayed_remnant_name(&self.route.exchange),
+            false => remnant_name(self.list, &self.queue_name),
+        }
+    }
+}
+
+pub fn remnant_name(list: ListId, queue: &str) -> ShortString {
+    ShortString::truncated(&format!("amq.dead-letters.{}.{queue}", list.0))
+}
+
+pub fn delayed_remnant_name(exchange: &str) -> ShortString {
+    ShortString::truncated(&format!("amq.delayed.{exchange}"))
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Letters {

@@ -213,11 +213,9 @@ impl Content {
                     Purpose::Head(queue) | Purpose::Unused(queue) => topology.has(Destination::Queue(queue)),
                     Purpose::Delivery(channel, _) => clients.channels.get(channel).is_some(),
                     Purpose::Retry(_, letter) => letters.is_postponed(letter),
-                    Purpose::Delay(_, message) | Purpose::DelayRetry(_, message) => {
-                        messages.size(message).is_some()
-                    }
+                    Purpose::Delay(_, message) => messages.size(message).is_some(),
                 })?;
-                if let Some((_, message)) = timer.purpose.delayed() {
+                if let Purpose::Delay(_, message) = timer.purpose {
                     messages.retain(message);
                 }
                 self.add_timer(TimerId(id), timer);

@@ -28,8 +28,6 @@ pub enum Purpose {
     Retry(QueueId, LetterId),
     /// The end of a message's `x-delay`. The timer counts as a reference to the message.
     Delay(ExchangeId, MessageId),
-    /// Follows `Delay` if one of the message's queues was full. Since level 8.
-    DelayRetry(ExchangeId, MessageId),
 }
 
 /// In milliseconds.
@@ -61,7 +59,7 @@ pub struct Timer {
 
 layout!(enum Purpose "virtual host: timer" {
     0 => Head(queue), 1 => Unused(queue), 2 => Delivery(channel, tag), 3 => Retry(queue, letter),
-    4 => Delay(exchange, message), 5 => DelayRetry(exchange, message),
+    4 => Delay(exchange, message),
 });
 layout!(enum Deadline "virtual host: deadline" {
     0 => After(duration), 1 => At { time, duration }, 2 => Stalled { lacks, message },
@@ -70,21 +68,11 @@ layout!(enum Resource "virtual host: resource" { 0 => Bytes, 1 => References });
 layout!(struct Timer { purpose, deadline });
 
 impl Purpose {
-    /// Returns the exchange and the message, if the timer routes a delayed message.
-    pub fn delayed(self) -> Option<(ExchangeId, MessageId)> {
-        match self {
-            Purpose::Delay(exchange, message) | Purpose::DelayRetry(exchange, message) => {
-                Some((exchange, message))
-            }
-            Purpose::Head(_) | Purpose::Unused(_) | Purpose::Delivery(..) | Purpose::Retry(..) => None,
-        }
-    }
-
     /// Returns the id of the source, if the timer routes a message.
     fn source(self) -> Option<u64> {
         match self {
             Purpose::Retry(queue, _) => Some(queue.0),
-            Purpose::Delay(exchange, _) | Purpose::DelayRetry(exchange, _) => Some(exchange.0),
+            Purpose::Delay(exchange, _) => Some(exchange.0),
             Purpose::Head(_) | Purpose::Unused(_) | Purpose::Delivery(..) => None,
         }
     }
@@ -129,11 +117,11 @@ impl Timers {
         self.delays
     }
 
-    pub fn first_delayed_by(&self, exchange: ExchangeId) -> Option<(Purpose, MessageId)> {
-        [Purpose::Delay, Purpose::DelayRetry].into_iter().find_map(|kind| {
-            let (purpose, _) = self.by_purpose.range(kind(exchange, MessageId(0))..).next()?;
-            purpose.delayed().filter(|(found, _)| *found == exchange).map(|(_, message)| (*purpose, message))
-        })
+    pub fn first_delayed_by(&self, exchange: ExchangeId) -> Option<MessageId> {
+        match self.by_purpose.range(Purpose::Delay(exchange, MessageId(0))..).next()? {
+            (Purpose::Delay(found, message), _) if *found == exchange => Some(*message),
+            _ => None,
+        }
     }
 
     pub fn find(&self, purpose: Purpose) -> Option<TimerId> {
@@ -185,14 +173,14 @@ impl Timers {
             Deadline::At { time, .. } => self.change_running(source, |it| it.insert(source, (time, id))),
             Deadline::Stalled { lacks, .. } => self.stalled.insert(lacks, id),
         }
-        self.delays += u64::from(timer.purpose.delayed().is_some());
+        self.delays += u64::from(matches!(timer.purpose, Purpose::Delay(..)));
         self.by_purpose.insert(timer.purpose, id);
         self.timers.insert(id, timer);
     }
 
     pub fn cancel(&mut self, purpose: Purpose) {
         let Some(id) = self.by_purpose.remove(&purpose) else { return };
-        self.delays -= u64::from(purpose.delayed().is_some());
+        self.delays -= u64::from(matches!(purpose, Purpose::Delay(..)));
         let source = purpose.source();
         match self.timers.remove(id).deadline {
             Deadline::After(_) => self.unstarted.remove(source.is_some(), id),

@@ -126,6 +126,9 @@ impl fmt::Display for ExchangeType {
 /// The bindings of one exchange that have the same routing key, by destination and arguments.
 pub type Targets = BTreeMap<(Destination, Table), BindingId>;
 
+/// Returns true for an exchange that is in use even without bindings.
+pub type IsBusy<'a> = &'a dyn Fn(ExchangeId) -> bool;
+
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     pub exchanges: Records<ExchangeId, Exchange>,
@@ -239,14 +242,14 @@ impl Topology {
 
     /// Removes an exchange, its bindings in both directions, and the auto-delete exchanges that are unused
     /// then.
-    pub fn remove_exchange(&mut self, id: ExchangeId) {
-        self.remove_exchanges(Vec::from([id]));
+    pub fn remove_exchange(&mut self, id: ExchangeId, is_busy: IsBusy) {
+        self.remove_exchanges(Vec::from([id]), is_busy);
     }
 
     /// Removes a queue, its bindings, and the auto-delete exchanges that are unused then.
-    pub fn remove_queue(&mut self, id: QueueId) -> Queue {
-        let unused = self.unbind_all(self.bindings_by_destination.to_vec(Destination::Queue(id)));
-        self.remove_exchanges(unused);
+    pub fn remove_queue(&mut self, id: QueueId, is_busy: IsBusy) -> Queue {
+        let unused = self.unbind_all(self.bindings_by_destination.to_vec(Destination::Queue(id)), is_busy);
+        self.remove_exchanges(unused, is_busy);
         let queue = self.queues.remove(id);
         self.argument_bytes -= queue.arguments.as_bytes().len();
         self.queues_by_name.remove(&queue.name);
@@ -257,21 +260,22 @@ impl Topology {
     }
 
     /// Removes a binding, and the auto-delete exchanges that are unused then.
-    pub fn remove_binding(&mut self, id: BindingId) {
-        let unused = self.unbind_all(Vec::from([id]));
-        self.remove_exchanges(unused);
+    pub fn remove_binding(&mut self, id: BindingId, is_busy: IsBusy) {
+        let unused = self.unbind_all(Vec::from([id]), is_busy);
+        self.remove_exchanges(unused, is_busy);
     }
 
     /// A chain of auto-delete exchanges can be long, so this does not recurse.
-    fn remove_exchanges(&mut self, mut pending: Vec<ExchangeId>) {
+    fn remove_exchanges(&mut self, mut pending: Vec<ExchangeId>, is_busy: IsBusy) {
         while let Some(id) = pending.pop() {
             if self.exchanges.get(id).is_none() {
                 continue;
             }
             let outgoing =
                 self.routes.get(&id).into_iter().flat_map(BTreeMap::values).flat_map(Targets::values);
-            self.unbind_all(outgoing.copied().collect());
-            pending.extend(self.unbind_all(self.bindings_by_destination.to_vec(Destination::Exchange(id))));
+            self.unbind_all(outgoing.copied().collect(), is_busy);
+            let incoming = self.bindings_by_destination.to_vec(Destination::Exchange(id));
+            pending.extend(self.unbind_all(incoming, is_busy));
             let exchange = self.exchanges.remove(id);
             self.argument_bytes -= exchange.arguments.as_bytes().len();
             self.exchanges_by_name.remove(&exchange.name);
@@ -281,8 +285,8 @@ impl Topology {
         }
     }
 
-    /// Removes bindings, and returns the auto-delete exchanges that have lost their last one.
-    fn unbind_all(&mut self, bindings: Vec<BindingId>) -> Vec<ExchangeId> {
+    /// Removes bindings, and returns the auto-delete exchanges that are unused then.
+    fn unbind_all(&mut self, bindings: Vec<BindingId>, is_busy: IsBusy) -> Vec<ExchangeId> {
         let mut unused = Vec::new();
         for id in bindings {
             let binding = self.bindings.remove(id);
@@ -298,7 +302,8 @@ impl Topology {
             }
             if routes.is_empty() {
                 self.routes.remove(&binding.source);
-                unused.extend(self.exchanges[binding.source].is_auto_delete.then_some(binding.source));
+                let is_unused = self.exchanges[binding.source].is_auto_delete && !is_busy(binding.source);
+                unused.extend(is_unused.then_some(binding.source));
             }
         }
         unused

@@ -53,7 +53,7 @@ impl Channel {
 
 pub fn script(seed: u64) -> Script {
     let mut script = Script::new();
-    // These scripts send dead letters to queues that are full or absent, where RabbitMQ's default drops them.
+    // These scripts send dead letters that no queue takes, which RabbitMQ's default drops.
     crate::defaults::set(&mut script.cluster, "", &[("x-dead-letter-strategy", "at-most-once".into())])
         .unwrap();
     let probe = script.cluster.connect(0);

@@ -114,7 +114,7 @@ impl Execution<'_> {
     fn unbind(&mut self, channel: ChannelId, named: Named) -> Result<(), Exception> {
         if let Some(id) = self.resolve(&named).ok().and_then(|it| self.content.topology.find_binding(&it)) {
             self.check_access(channel, &named)?;
-            self.content.topology.remove_binding(id);
+            self.content.remove_from_topology(|topology, is_busy| topology.remove_binding(id, is_busy));
         }
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! Routes dead letters. A letter ends in the same step in which its queues get the new message, so no failure
 //! can lose or repeat it.
-
-use alloc::format;
+//!
+//! From level 8 on, a letter that no queue takes waits, whatever the cause, unless its strategy is
+//! `at-most-once`. Bindings that filter letters out on purpose cannot be told from a mistyped routing key.
 
 use quorate_amqp_wire::{ShortString, Table};
 
@@ -11,9 +12,9 @@ use crate::deaths::{Death, Trail};
 use crate::drops::DropReason;
 use crate::limits::{CLEANUP_STEP, COPY_WORK_BYTES};
 use crate::matching::Steps;
-use crate::rules::{Overflow, QueueRules, Strategy};
-use crate::state::letters::Letter;
-use crate::state::records::{LetterId, ListId, QueueId};
+use crate::rules::{DeadLetterRoute, Overflow, QueueRules, Strategy};
+use crate::state::letters::{Letter, remnant_name};
+use crate::state::records::{ExchangeId, LetterId, ListId, QueueId};
 use crate::state::timers::{Deadline, Purpose};
 use crate::state::topology::Queue;
 use crate::stored::Stored;
@@ -22,7 +23,7 @@ const FIRST_RETRY_MS: u64 = 1_000;
 const LAST_RETRY_MS: u64 = 180_000;
 
 /// Returns the pause before the next attempt to place a message. It doubles within bounds.
-pub(super) fn next_attempt(waited: Deadline) -> Deadline {
+fn next_attempt(waited: Deadline) -> Deadline {
     Deadline::After(waited.duration().saturating_mul(2).clamp(FIRST_RETRY_MS, LAST_RETRY_MS))
 }
 
@@ -36,6 +37,20 @@ impl Execution<'_> {
         {
             self.remove_queue(remnant);
         }
+    }
+
+    /// From level 8 on, the letter takes the present route of its queue, or of a successor with that name.
+    /// Otherwise, correcting a wrong route would not free the letters that wait because of it.
+    pub(super) fn retry(&mut self, id: LetterId, waited: Deadline) {
+        let mut letter = self.content.letters.take_postponed(id);
+        let topology = &self.content.topology;
+        if self.content.has_safeguards()
+            && let Some(queue) = topology.queue_named(&letter.queue_name)
+            && let Some(route) = &topology.queues[queue].rules.dead_letters
+        {
+            letter.route = DeadLetterRoute { strategy: letter.route.strategy, ..route.clone() };
+        }
+        self.forward(letter, waited);
     }
 
     fn route_or_postpone(&mut self, letter: Letter, waited: Deadline) {
@@ -61,7 +76,7 @@ impl Execution<'_> {
                     Some(_) => return self.drop_with_queue(&letter),
                 }
             }
-            Err(reason) if may_wait && !self.is_final(&letter, reason) => {
+            Err(reason) if may_wait && (reason != DropReason::Cycle || self.content.has_safeguards()) => {
                 return self.postpone(letter, next_attempt(waited));
             }
             Err(reason) => self.content.counters.count_dropped(reason, 1),
@@ -69,32 +84,19 @@ impl Execution<'_> {
         self.content.messages.release(message);
     }
 
-    /// Returns true if a letter that may wait ends nevertheless.
-    ///
-    /// The default exchange does not filter: its key names a queue, which may be declared later. A letter
-    /// that has waited is kept, too, since its attempt may fall between a declaration and a binding.
-    fn is_final(&self, letter: &Letter, reason: DropReason) -> bool {
-        let exchange = &letter.route.exchange;
-        let can_be_filtered = letter.route.strategy == Strategy::UnlessFiltered
-            && !letter.is_postponed
-            && !exchange.is_empty()
-            && self.content.topology.exchange_named(exchange).is_some();
-        reason == DropReason::Cycle || reason == DropReason::Unroutable && can_be_filtered
-    }
-
     /// Takes care of the postponed letters of a list that a purge or a deletion of its queue has ended.
     pub(super) fn leave_letters(&mut self, list: ListId, queue: &str) {
         if self.content.has_safeguards() && self.content.letters.postponed_count(list) != 0 {
-            self.create_remnant(list, queue);
+            self.create_remnant(list, remnant_name(list, queue));
         } else {
             self.content.letters.abandon(list);
         }
     }
 
     /// A remnant refuses messages, since it can end at any time.
-    fn create_remnant(&mut self, list: ListId, queue: &str) {
+    fn create_remnant(&mut self, list: ListId, name: ShortString) {
         let remnant = Queue {
-            name: ShortString::truncated(&format!("amq.dead-letters.{}.{queue}", list.0)),
+            name,
             owner: None,
             ready: self.create_list(),
             arguments: Table::default(),
@@ -129,7 +131,7 @@ impl Execution<'_> {
 
     fn postpone(&mut self, letter: Letter, deadline: Deadline) {
         if !self.content.has_place_for_letters(letter.list) {
-            self.create_remnant(letter.list, &letter.queue_name);
+            self.create_remnant(letter.list, letter.remnant_name());
         }
         let id = LetterId(self.content.counters.next_id());
         self.set_timer(Purpose::Retry(letter.queue, id), deadline);
@@ -142,6 +144,24 @@ impl Execution<'_> {
             "" => None,
             name => Some(self.content.topology.exchange_named(name).ok_or(DropReason::Unroutable)?),
         };
+        let routed = match exchange {
+            Some(exchange) if letter.is_delayed() => self.route_delayed(exchange, letter.message)?,
+            _ => self.route_dead(exchange, letter)?,
+        };
+        let body_bytes = routed.stored.message.body.len() as u64;
+        let is_full = |queue: &QueueId| match self.content.has_safeguards() {
+            true => self.would_drop_forwarded(*queue, body_bytes),
+            false => self.refuses_forwarded(*queue, body_bytes),
+        };
+        if may_wait && routed.reached.queues.iter().any(is_full) {
+            return Err(DropReason::MaxLength);
+        }
+        Ok(routed)
+    }
+
+    /// Leaves out the queues in which the letter could circle. From level 8 on, one that has lost its
+    /// dead-letter exchange is not among them.
+    fn route_dead(&mut self, exchange: Option<ExchangeId>, letter: &Letter) -> Result<Routed, DropReason> {
         let stored = self.compose(letter).ok_or(DropReason::Unroutable)?;
         let headers = stored.message.properties.headers();
         let mut reached =
@@ -149,18 +169,14 @@ impl Execution<'_> {
         if reached.count() == 0 {
             return Err(DropReason::Unroutable);
         }
-        let trail = Trail::new(&headers, self.content.has_safeguards());
-        reached.queues.retain(|queue| !trail.has(&self.content.topology.queues[*queue].name));
+        let has_safeguards = self.content.has_safeguards();
+        let trail = Trail::new(&headers, has_safeguards);
+        reached.queues.retain(|id| {
+            let queue = &self.content.topology.queues[*id];
+            !trail.has(&queue.name) || has_safeguards && queue.rules.dead_letters.is_none()
+        });
         if reached.count() == 0 {
             return Err(DropReason::Cycle);
-        }
-        let body_bytes = stored.message.body.len() as u64;
-        let is_full = |queue: &QueueId| match letter.route.strategy {
-            Strategy::UnlessFiltered => self.would_drop_forwarded(*queue, body_bytes),
-            _ => self.refuses_forwarded(*queue, body_bytes),
-        };
-        if may_wait && reached.queues.iter().any(is_full) {
-            return Err(DropReason::MaxLength);
         }
         Ok(Routed { stored, ttl_ms: None, reached })
     }

@@ -1,5 +1,6 @@
 //! Sets the default arguments of queues. They take effect at once, also in the queues that exist.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -10,10 +11,10 @@ use super::direct_replies::is_reply_queue;
 use crate::arguments::precondition_failed;
 use crate::command::DefaultsChange;
 use crate::limits;
-use crate::rules::{self, DeadLetterRoute, Overflow, QueueRules};
+use crate::rules::{self, DeadLetterRoute, Overflow, QueueRules, Strategy};
 use crate::state::records::{DefaultsId, QueueId};
 use crate::state::timers::Purpose;
-use crate::state::topology::Defaults;
+use crate::state::topology::{Defaults, Queue};
 
 impl Execution<'_> {
     pub(super) fn set_defaults(&mut self, change: DefaultsChange) -> Result<(), Exception> {
@@ -30,7 +31,7 @@ impl Execution<'_> {
         let all = Vec::from_iter(others.chain(&wanted).cloned());
         let changed = self.changed_rules(&prefix, &all);
         if !is_forced {
-            changed.iter().try_for_each(|(queue, rules)| self.refuse_loss(*queue, rules))?;
+            self.refuse_loss(&changed)?;
         }
         match (wanted, current) {
             (Some(wanted), _) => {
@@ -67,23 +68,56 @@ impl Execution<'_> {
         changed
     }
 
-    /// Refuses rules that could drop the ready messages of a queue: at once, together with the queue, or
-    /// because they keep their TTL and lose their dead-letter exchange.
-    fn refuse_loss(&self, id: QueueId, rules: &QueueRules) -> Result<(), Exception> {
-        let queue = &self.content.topology.queues[id];
-        let ready = self.content.lists.count(queue.ready) as u64;
-        let overflows = rules.overflow == Overflow::DropHead
-            && rules.is_exceeded_by(ready, self.content.lists.body_bytes(queue.ready));
-        let expires_sooner =
-            rules.expires_ms.unwrap_or(u64::MAX) < queue.rules.expires_ms.unwrap_or(u64::MAX);
-        let loses_dead_letters = queue.rules.dead_letters.is_some()
-            && queue.rules.dead_letters != rules.dead_letters
-            && !rules.dead_letters.as_ref().is_some_and(|route| self.has_target(route));
-        if overflows || (expires_sooner || loses_dead_letters) && ready != 0 {
-            let subject = self.subject("queue", &queue.name);
-            return Err(precondition_failed(format_args!("the defaults could drop messages of {subject}")));
+    fn refuse_loss(&mut self, changed: &[(QueueId, QueueRules)]) -> Result<(), Exception> {
+        let mut held_bytes = BTreeMap::<QueueId, u64>::new();
+        if self.content.has_safeguards() && changed.iter().any(|(_, rules)| rules.max_bytes.is_some()) {
+            let channels = self.content.clients.channels.values();
+            for delivery in channels.flat_map(|channel| self.content.lists.iter(channel.unacknowledged)) {
+                *held_bytes.entry(delivery.queue).or_default() += u64::from(delivery.body_bytes);
+                self.work += 1;
+            }
+        }
+        for (id, rules) in changed {
+            if self.could_drop(*id, rules, held_bytes.get(id).copied().unwrap_or(0)) {
+                let subject = self.subject("queue", &self.content.topology.queues[*id].name);
+                let why = format_args!("the defaults could drop messages of {subject}");
+                return Err(precondition_failed(why));
+            }
         }
         Ok(())
+    }
+
+    /// Returns true if these rules could drop the messages that a queue has now: by a length limit, together
+    /// with the queue, or because they lose their dead-letter exchange. From level 8 on, unacknowledged
+    /// messages count, since they can return.
+    fn could_drop(&self, id: QueueId, rules: &QueueRules, held_bytes: u64) -> bool {
+        let Queue { ready, rules: before, .. } = &self.content.topology.queues[id];
+        let ready_count = self.content.lists.count(*ready) as u64;
+        let ready_bytes = self.content.lists.body_bytes(*ready);
+        let held = if self.content.has_safeguards() { self.content.unacknowledged.get(id) } else { 0 };
+        let falls_below = |amount: u64, limit: fn(&QueueRules) -> Option<u64>| {
+            let bound = |it: &QueueRules| limit(it).filter(|_| it.overflow == Overflow::DropHead);
+            bound(rules).is_some_and(|new| new < amount && bound(before).is_none_or(|old| new < old))
+        };
+        let overflows = rules.overflow == Overflow::DropHead
+            && rules.is_exceeded_by(ready_count, ready_bytes)
+            || falls_below(ready_count + held, |it| it.max_length)
+            || falls_below(ready_bytes + held_bytes, |it| it.max_bytes);
+        let expires_sooner = rules.expires_ms.unwrap_or(u64::MAX) < before.expires_ms.unwrap_or(u64::MAX);
+        let loses_dead_letters = before.dead_letters.as_ref().is_some_and(|old| {
+            !rules.dead_letters.as_ref().is_some_and(|new| new == old || self.can_replace(old, new))
+        });
+        overflows || (expires_sooner || loses_dead_letters) && ready_count + held != 0
+    }
+
+    /// From level 8 on, letters wait if the new route is wrong, except with `at-most-once`. That strategy
+    /// itself is the operator's explicit wish.
+    fn can_replace(&self, old: &DeadLetterRoute, new: &DeadLetterRoute) -> bool {
+        if !self.content.has_safeguards() {
+            return self.has_target(new);
+        }
+        new.strategy == Strategy::AtLeastOnce
+            || new.exchange == old.exchange && new.routing_key == old.routing_key
     }
 
     /// Returns true if the route's exchange exists, or for the default exchange the queue that it names.

@@ -8,7 +8,7 @@ use super::Execution;
 use crate::drops::DropReason;
 use crate::limits::ENTRY_WORK;
 use crate::output::MessageId;
-use crate::rules::{Overflow, Strategy};
+use crate::rules::Overflow;
 use crate::state::letters::Letter;
 use crate::state::lists::Reference;
 use crate::state::records::{LetterId, QueueId};
@@ -101,11 +101,12 @@ impl Execution<'_> {
     }
 
     /// Returns true if a queue has dead letters that have not left it, or messages that are about to be such.
+    /// From level 8 on, postponed letters do not count: they outlive the queue.
     pub(super) fn owes_dead_letters(&self, id: QueueId) -> bool {
         let queue = &self.content.topology.queues[id];
         let letters = &self.content.letters;
         letters.turns.has(id)
-            || letters.postponed_count(queue.ready) != 0
+            || !self.content.has_safeguards() && letters.postponed_count(queue.ready) != 0
             || queue.rules.dead_letters.is_some() && self.reason_to_drop_head(id).is_some()
     }
 
@@ -137,17 +138,9 @@ impl Execution<'_> {
     ) {
         let content = &mut *self.content;
         let record = content.topology.queues.get(queue);
-        let Some((record, mut route)) = record.and_then(|it| Some((it, it.rules.dead_letters.clone()?)))
-        else {
+        let Some((record, route)) = record.and_then(|it| Some((it, it.rules.dead_letters.clone()?))) else {
             return content.counters.count_dropped(reason, 1);
         };
-        // A limit that nobody has asked for must not cost the message.
-        if reason == DropReason::DeliveryLimit && route.strategy == Strategy::UnlessFiltered {
-            let defaults = content.topology.defaults_for(&record.name);
-            if record.arguments.get("x-delivery-limit").or(defaults.get("x-delivery-limit")).is_none() {
-                route.strategy = Strategy::AtLeastOnce;
-            }
-        }
         let queue_name = record.name.clone();
         let letter = Letter {
             message,

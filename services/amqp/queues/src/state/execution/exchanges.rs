@@ -112,10 +112,12 @@ impl Execution<'_> {
             return Err(Exception::new(ReplyCode::AccessRefused, why));
         }
         if let Some(id) = self.content.topology.exchange_named(&name) {
-            if delete.if_unused && self.content.topology.routes(id).is_some() {
+            let content = &self.content;
+            let has_delays = content.has_safeguards() && content.timers.first_delayed_by(id).is_some();
+            if delete.if_unused && (has_delays || content.topology.routes(id).is_some()) {
                 return Err(precondition_failed(format_args!("{subject} in use")));
             }
-            self.content.topology.remove_exchange(id);
+            self.content.remove_from_topology(|topology, is_busy| topology.remove_exchange(id, is_busy));
         }
         self.answer_unless(delete.no_wait, channel, ExchangeDeleteOk {});
         Ok(())

@@ -132,13 +132,8 @@ impl Execution<'_> {
                 let Channel { connection, number, .. } = self.content.clients.channels[channel];
                 self.raise(connection, number, timed_out(number, deadline.duration()));
             }
-            Purpose::Delay(exchange, message) | Purpose::DelayRetry(exchange, message) => {
-                self.end_delay(exchange, message, Timer { purpose, deadline })
-            }
-            Purpose::Retry(_, letter) => {
-                let letter = self.content.letters.take_postponed(letter);
-                self.forward(letter, deadline);
-            }
+            Purpose::Delay(exchange, message) => self.end_delay(exchange, message, deadline),
+            Purpose::Retry(_, letter) => self.retry(letter, deadline),
         }
     }
 }

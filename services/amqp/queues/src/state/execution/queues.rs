@@ -56,14 +56,14 @@ impl Execution<'_> {
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
-    /// Returns true if deleting the queue could lose dead letters that it would otherwise keep.
+    /// Returns true if the queue has letters that wait, or below level 8 some in line that it could lose.
     fn keeps_dead_letters(&self, id: QueueId) -> bool {
         let queue = &self.content.topology.queues[id];
         let letters = &self.content.letters;
         let is_at_least_once =
             queue.rules.dead_letters.as_ref().is_some_and(|it| it.strategy == Strategy::AtLeastOnce);
         letters.postponed_count(queue.ready) + self.content.letters_in_remnant(id) != 0
-            || is_at_least_once && letters.turns.has(id)
+            || !self.content.has_safeguards() && is_at_least_once && letters.turns.has(id)
     }
 
     fn consumer_count(&self, queue: QueueId) -> u32 {
@@ -208,7 +208,7 @@ impl Execution<'_> {
         self.content.counters.count_dropped(DropReason::QueueDeleted, self.ready_count(id).into());
         self.content.timers.cancel(Purpose::Head(id));
         self.content.timers.cancel(Purpose::Unused(id));
-        let queue = self.content.topology.remove_queue(id);
+        let queue = self.content.remove_from_topology(|topology, is_busy| topology.remove_queue(id, is_busy));
         self.content.lists.orphan(queue.ready);
         self.leave_letters(queue.ready, &queue.name);
         // The letters of a remnant.
