@@ -134,6 +134,30 @@ async fn a_logout_ends_one_token_on_all_members_even_where_tokens_are_signed() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_replay_nor_a_late_member_revives_an_expired_token() {
+    const TTL: std::time::Duration = std::time::Duration::from_secs(3);
+    let mut cluster = start(setup(3).flag(&format!("--auth-token-ttl={}", TTL.as_secs())));
+    let [issuer, late] = [0, 1];
+    cluster.hang(late, true);
+    cluster.retry(&[issuer], &["put", "a", "1", "--user=root:secret"], TIMEOUT);
+    let login = pb::AuthenticateRequest { name: "root".into(), password: "secret".into() };
+    let token = cluster.raw(issuer).call(login).await.expect("a token").token;
+    // Asking whether the token has expired would renew it.
+    tokio::time::sleep(TTL).await;
+    cluster.hang(late, false);
+    for at in [late, issuer] {
+        if at == issuer {
+            cluster.kill(at);
+            cluster.restart(at);
+        }
+        cluster.retry(&[at], &["get", "a", "--user=root:secret"], TIMEOUT);
+        let refused =
+            cluster.raw(at).with_token(&token).call(raw::range("a", "")).await.expect_err("expired");
+        assert_eq!(refused.message(), "etcdserver: invalid auth token");
+    }
+}
+
 #[test]
 fn a_consumer_gets_no_message_after_its_user_is_deleted() {
     let cluster = start(Setup::new(program(), 1).with_amqp());

@@ -13,7 +13,7 @@ use quorate_api::ApiError;
 use quorate_config::Config;
 use sha2::{Digest, Sha256};
 
-use crate::random_letters;
+use crate::tokens::random_letters;
 
 const MIN_BYTES: usize = 16;
 

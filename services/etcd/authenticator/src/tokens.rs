@@ -1,10 +1,14 @@
 //! The tokens with which callers authenticate.
 //!
-//! A *simple* token consists of random letters and the index of the log entry that issued it:
-//! `GrTaVmPuiQzMyLuv.64`. Each member learns the token by applying that entry. A member forgets the token if
-//! no call to that member uses it within its time to live. A *signed* token ([`Jwt`]) names its user. It is
-//! cached so that its signature is verified once, not for every request. Only a simple token can be ended, so
-//! a member that signs tokens also issues simple ones on request.
+//! A *simple* token consists of random letters, the Unix time of the login in milliseconds, and the index of
+//! the log entry that issued it: `GrTaVmPuiQzMyLuv1790000000000.64`. Each member learns the token by applying
+//! that entry. A member forgets the token if no call to that member uses it within its time to live. That
+//! time counts from the login, because a member that replays its log or catches up applies the entry late.
+//! Below level 8 tokens are not dated, and a member ignores those that it applies before it has caught up.
+//!
+//! A *signed* token ([`Jwt`]) names its user. It is cached so that its signature is verified once, not for
+//! every request. Only a simple token can be ended, so a member that signs tokens also issues simple ones on
+//! request.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,7 +24,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use quorate_group::GroupId;
 use quorate_jwt::{Claims, Jwt};
 
-/// The number of random letters in a simple (non-JWT) token, such as `GrTaVmPuiQzMyLuv.64`.
+/// The number of random letters in a simple (non-JWT) token.
 const LETTERS: usize = 16;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
@@ -33,6 +37,17 @@ const MAX_SIGNED: usize = 100_000;
 
 /// The longest time for which a signed token is cached.
 const MAX_SIGNED_MS: u64 = 300_000;
+
+/// When a member applies a log entry.
+#[derive(Clone, Copy, Debug)]
+pub struct Moment {
+    /// The monotonic clock by which tokens expire.
+    pub now_ms: u64,
+    /// The clock by which tokens are dated.
+    pub unix_ms: u64,
+    /// False while the member may be replaying entries that it had applied before its restart.
+    pub has_caught_up: bool,
+}
 
 pub struct Tokens {
     ttl_ms: u64,
@@ -138,8 +153,7 @@ impl Tokens {
     /// Returns the index of the log entry that issued a simple token, as written in the token. The token is
     /// not verified.
     pub fn issued_by(&self, token: &[u8]) -> Option<u64> {
-        let digits = token.get(LETTERS..)?.strip_prefix(b".")?;
-        str::from_utf8(digits).ok()?.parse().ok()
+        parse(token).map(|(_, entry)| entry)
     }
 
     /// Signs a token for a user whose password has been verified. `revision` is the auth revision (the
@@ -152,13 +166,20 @@ impl Tokens {
         self.signer.as_ref().map(|(jwt, group)| jwt.sign(*group, user, revision, unix_seconds())).transpose()
     }
 
-    /// Remembers a token that a log entry has issued.
-    pub fn remember(&self, token: &Secret, user: &str, revision: u64, now_ms: u64) {
+    /// Remembers a token that a log entry has issued, for what is left of its time to live.
+    pub fn remember(&self, token: &Secret, user: &str, revision: u64, at: Moment) {
+        let (login_ms, entry) = parse(&token.0).unwrap_or_default();
+        let left_ms = match login_ms {
+            // A date in the future shows that a clock is wrong, which must not prolong the token.
+            Some(login_ms) => self.ttl_ms.saturating_sub(at.unix_ms.abs_diff(login_ms)),
+            None if at.has_caught_up => self.ttl_ms,
+            None => 0,
+        };
         let user = Bytes::copy_from_slice(user.as_bytes());
-        let known = Token { user, revision, expires_ms: (now_ms + self.ttl_ms).into(), is_ended: false };
+        let known = Token { user, revision, expires_ms: (at.now_ms + left_ms).into(), is_ended: false };
         let mut simple = self.simple.write();
-        simple.newest = simple.newest.max(self.issued_by(&token.0).unwrap_or(0));
-        simple.insert(token.0.clone(), known, now_ms);
+        simple.newest = simple.newest.max(entry);
+        simple.insert(token.0.clone(), known, at.now_ms);
     }
 
     /// Ends a simple token. It is remembered for a time to live, so that its streams notice.
@@ -183,11 +204,23 @@ impl Tokens {
     }
 }
 
-/// Returns the letters of a new simple token.
+/// Returns the date of a simple token, if it has one, and the index of its log entry.
+fn parse(token: &[u8]) -> Option<(Option<u64>, u64)> {
+    let (date, entry) = str::from_utf8(token.get(LETTERS..)?).ok()?.split_once('.')?;
+    let date = if date.is_empty() { None } else { Some(date.parse().ok()?) };
+    Some((date, entry.parse().ok()?))
+}
+
+/// Returns a new simple token, still without the index of its log entry.
 ///
 /// # Errors
 /// Fails if the operating system cannot supply random numbers.
-pub fn random_letters() -> Result<Secret, ApiError> {
+pub fn new_token(unix_ms: Option<u64>) -> Result<Secret, ApiError> {
+    let date = unix_ms.map(|ms| ms.to_string()).unwrap_or_default();
+    Ok(Secret([&random_letters()?.0[..], date.as_bytes()].concat().into()))
+}
+
+pub(crate) fn random_letters() -> Result<Secret, ApiError> {
     const ALPHABET: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
     let mut letters = Vec::with_capacity(LETTERS);
     while letters.len() < LETTERS {
@@ -217,11 +250,29 @@ mod tests {
         Auth::from_parts(false, 9, BTreeMap::from([(Arc::from("u"), user)]), BTreeMap::new()).expect("sound")
     }
 
+    fn moment(now_ms: u64) -> Moment {
+        Moment { now_ms, unix_ms: 100_000, has_caught_up: true }
+    }
+
+    #[test]
+    fn a_token_that_is_applied_late_gains_no_time() {
+        let is_valid = |date: &str, has_caught_up, after_ms: u64| {
+            let tokens = Tokens::simple(Duration::from_secs(10));
+            let token = Secret(format!("abcdefghijklmnop{date}.7").into());
+            tokens.remember(&token, "u", 5, Moment { has_caught_up, ..moment(1_000) });
+            tokens.identify(&token.0, &auth(3), 1_000 + after_ms).is_some()
+        };
+        assert!(is_valid("93000", false, 2_999) && !is_valid("93000", true, 3_000));
+        assert!(!is_valid("90000", true, 0), "it had expired");
+        assert!(!is_valid("200000", true, 0), "the clock was set back");
+        assert!(is_valid("", true, 9_999) && !is_valid("", false, 0));
+    }
+
     #[test]
     fn a_simple_token_lives_as_long_as_it_is_used() {
         let tokens = Tokens::simple(Duration::from_secs(10));
         let (token, auth) = (Secret("abcdefghijklmnop.7".into()), auth(3));
-        tokens.remember(&token, "u", 5, 1_000);
+        tokens.remember(&token, "u", 5, moment(1_000));
         let user = Some(Principal::User { name: "u".into(), revision: 9 });
         assert_eq!(tokens.identify(&token.0, &auth, 10_999), user);
         assert_eq!(tokens.identify(&token.0, &auth, 20_998), user, "renewed by use");
@@ -235,7 +286,7 @@ mod tests {
     fn expired_tokens_are_removed() {
         let tokens = Tokens::simple(Duration::from_secs(1));
         for at in 0..10 * MIN_SWEEP as u64 {
-            tokens.remember(&Secret(format!("t.{at}").into()), "u", 5, at);
+            tokens.remember(&Secret(format!("t.{at}").into()), "u", 5, moment(at));
         }
         let known = tokens.simple.read().tokens.len();
         assert!((1_000..=2 * MIN_SWEEP + 1).contains(&known), "{known}");
@@ -259,6 +310,8 @@ mod tests {
     fn a_token_names_its_entry() {
         let tokens = Tokens::simple(Duration::from_secs(1));
         assert_eq!(tokens.issued_by(b"abcdefghijklmnop.8"), Some(8));
+        assert_eq!(tokens.issued_by(b"abcdefghijklmnop1790000000000.8"), Some(8));
+        assert_eq!(tokens.issued_by(b"abcdefghijklmnopq.8"), None);
         for other in ["", "abcdefghijklmnop", "abcdefghijklmnop.", "abcdefghijklmnop.x", "short.9", "\u{e9}"]
         {
             assert_eq!(tokens.issued_by(other.as_bytes()), None, "{other}");

@@ -204,18 +204,15 @@ fn members_make_certificates_themselves() {
 /// certificate. The member does not trust an identity that the caller merely claims.
 #[test]
 fn a_certificate_names_the_user_of_a_keyspace_that_another_member_has() {
-    certificates_name_users(&["--keyspace", "t"], &["--keyspace", "t"]);
+    certificates_name_users(&["--keyspace", "t"], &["--keyspace", "t"], "keyspace:t:");
 }
 
 #[test]
 fn a_certificate_names_the_clusters_user_in_a_closed_keyspace() {
-    certificates_name_users(&[], &["--all-keyspaces"]);
+    certificates_name_users(&[], &["--all-keyspaces"], "");
 }
 
-/// Checks that a client's certificate identifies its user. `adding` has extra flags for the commands that add
-/// the users. `enabling` has extra flags for `auth enable`.
-fn certificates_name_users(adding: &[&str], enabling: &[&str]) {
-    let office = Office::new();
+fn with_client_cert_auth(office: &Office) -> Cluster {
     office.server();
     let files = [
         ("cert-file", "server.pem"),
@@ -227,7 +224,15 @@ fn certificates_name_users(adding: &[&str], enabling: &[&str]) {
     ];
     let mut flags = office.flags(&files);
     flags.push("--client-cert-auth".into());
-    let cluster = three("https", flags);
+    three("https", flags)
+}
+
+/// Checks that a client's certificate identifies its user. `adding` has extra flags for the commands that add
+/// the users. `enabling` has extra flags for `auth enable`. The common names of these users begin with
+/// `prefix`.
+fn certificates_name_users(adding: &[&str], enabling: &[&str], prefix: &str) {
+    let office = Office::new();
+    let cluster = with_client_cert_auth(&office);
     let by = |user: &str, at: usize, words: &[&str]| {
         let path = |file: String| office.path(&file).display().to_string();
         let (ca, cert, key) =
@@ -235,9 +240,10 @@ fn certificates_name_users(adding: &[&str], enabling: &[&str]) {
         cluster.run(&[at], &[words, &["--cacert", &ca, "--cert", &cert, "--key", &key]].concat())
     };
     let done = |output: std::process::Output| assert!(output.status.success(), "{output:?}");
-    let alice = office.client("alice");
+    let issue = |file: &str, name: &str| office.issue(file, &Subject::new(name, &[]));
+    let alice = issue("alice", &format!("{prefix}alice"));
     office.client("root");
-    office.client("zoë");
+    issue("zoë", &format!("{prefix}zoë"));
     done(by("root", 0, &["keyspace", "create", "t", "--replicas", "1"]));
     for words in [
         &["user", "add", "root:secret"][..],
@@ -252,6 +258,19 @@ fn certificates_name_users(adding: &[&str], enabling: &[&str]) {
         done(by("root", 0, &[words, adding].concat()));
     }
     done(by("root", 0, &[&["auth", "enable"], enabling].concat()));
+    for name in ["alice", "keyspace:t:alice", "keyspace:u:alice", "keyspace:u:root"] {
+        issue("other", name);
+        let output = by("other", 0, &["get", "a", "--keyspace", "t"]);
+        let is_nobody = String::from_utf8_lossy(&output.stderr).contains("user name is empty");
+        assert_eq!(is_nobody, name != format!("{prefix}alice"), "{name}: {output:?}");
+    }
+    // While the cluster's authentication is off, the admin token of these commands would admit them.
+    if prefix.is_empty() {
+        issue("tenant", "keyspace:t:root");
+        let output = by("tenant", 0, &["keyspace", "delete", "t"]);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("user name is empty"), "{output:?}");
+    }
+    done(by("root", 0, &["get", "a", "--keyspace", "t"]));
     for at in 0..3 {
         done(by("alice", at, &["put", "a", "1", "--keyspace", "t"]));
         done(by("zoë", at, &["put", "a", "1", "--keyspace", "t"]));

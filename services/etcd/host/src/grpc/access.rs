@@ -65,7 +65,7 @@ impl pb::access_server::Access for Service {
         if *caller.principal()? != Principal::Anonymous {
             issuer.authenticator.tokens.issued_by(token).ok_or(ApiError::SignedTokenStays)?;
             // This member ends the token even if the others cannot be told.
-            issuer.authenticator.tokens.end(token, issuer.node.now_ms());
+            issuer.authenticator.tokens.end(token, crate::keyspace::users::token_clock_ms());
             issuer.shared.changes_of_rights.announce();
             let change = Command::Auth(Box::new(AuthChange::LogOut { token: Secret(token.to_vec().into()) }));
             issuer.propose_as_node(&change).await?.outcome.map_err(ApiError::from)?;

@@ -23,7 +23,7 @@ use quorate_kv::{
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
-use crate::keyspace::authenticator::random_letters;
+use crate::keyspace::authenticator::new_token;
 
 /// The maximum number of attempts in one login. A login starts over if the password changes during the check.
 const MAX_ATTEMPTS: usize = 5;
@@ -104,12 +104,15 @@ impl Caller<'_> {
                 self.pace_login(application.id).await?;
             }
             self.renew_deadline();
+            // Members of earlier levels can neither end a token nor find the index in a dated one.
+            let is_level_8 = self.as_node().node.level.get() >= levels::LOGOUT;
             if let Some(token) = self.authenticator().tokens.sign(name, auth.revision())?
-                && !(is_session && self.as_node().node.level.get() >= levels::LOGOUT)
+                && !(is_session && is_level_8)
             {
                 return Ok((header, token));
             }
-            let (name, token, revision) = (name.to_owned(), random_letters()?, auth.revision());
+            let token = new_token(is_level_8.then(|| self.as_node().moment().unix_ms))?;
+            let (name, revision) = (name.to_owned(), auth.revision());
             let issue = Command::Auth(Box::new(AuthChange::Authenticate { name, token, revision }));
             let Applied { revision, outcome, .. } = self.propose(&issue).await?;
             match outcome {

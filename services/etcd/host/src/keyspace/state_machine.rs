@@ -56,7 +56,7 @@ impl KindHost for KeyspaceReplica {
                 Output::Executed(Executed { request, applied }, Some(auth)) => {
                     if let (Command::Auth(change), Ok(outcome)) = (&request.command, &applied.outcome) {
                         have_rights_changed |=
-                            self.authenticator.follow(change, outcome, auth, self.node.now_ms());
+                            self.authenticator.follow(change, outcome, auth, self.moment());
                     }
                 }
                 Output::Loaded(_) => {

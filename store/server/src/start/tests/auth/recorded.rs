@@ -219,8 +219,9 @@ fn log_in(replay: &mut Replay<'_>, nobody: &Client) -> (String, String) {
     ];
     for (label, name, password) in who {
         replay.note(label, nobody.call(login(name, password)), |answer| {
-            let (letters, index) = answer.token.split_once('.').expect("two parts");
-            assert!(letters.len() == 16 && index.parse::<u64>().is_ok(), "{}", answer.token);
+            // Unlike etcd's tokens, these have the time of the login after their 16 letters.
+            let (date, index) = answer.token[16..].split_once('.').expect("two parts");
+            assert!(date.parse::<u64>().is_ok() && index.parse::<u64>().is_ok(), "{}", answer.token);
             tokens.push(answer.token.clone());
             at(answer.header) + " token"
         });
