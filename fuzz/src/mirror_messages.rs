@@ -75,6 +75,8 @@ pub fn samples() -> Vec<Message> {
         Message::Ask { request, name },
         Message::Answer { request, name, record: Some(RECORD) },
         Message::Strained { piece },
+        Message::Neighbours { file: piece.file, nodes: vec![peer(1).node, peer(3).node] },
+        Message::Forget { nodes: vec![peer(3).node] },
     ]
 }
 

@@ -92,6 +92,8 @@ impl Host<'_> {
             Effect::Found { request, record } => self.found(request, record),
             Effect::SaveRecord(record) => self.save_record(record),
             Effect::DeleteRecord(name) => _ = self.node.disk.records.remove(&name),
+            // Only purges need them, and this simulator has none.
+            Effect::SaveNeighbours(_) => {}
         }
     }
 

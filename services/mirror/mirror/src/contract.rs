@@ -88,6 +88,8 @@ pub enum Event {
     },
     /// The host has found this record on its disk at startup. It reports records after all pieces.
     RecoveredRecord(Record),
+    /// The host has found the list of the last [`Effect::SaveNeighbours`] at startup.
+    RecoveredNeighbours(Vec<SocketAddr>),
     /// A cached piece is lost, or has a wrong checksum. If this has made an [`Effect::Deliver`] or an
     /// [`Effect::Verify`] fail, `request` is that effect's request, and the node repeats the effect once it
     /// has the piece again.
@@ -124,10 +126,13 @@ pub enum Event {
     },
     /// The host has found, outside a read, that the cached pieces of this file do not match its digest.
     WrongDigest(FileId),
-    /// Remove a file from all nodes. The request ends with [`Outcome::Complete`] if all have confirmed that.
+    /// Remove a file from all nodes, including the seeds and those that the ring has dropped. The request
+    /// ends with [`Outcome::Complete`] if all have confirmed that.
     Purge {
         request: RequestId,
         file: FileId,
+        /// The machines that will not return. The ring forgets them.
+        gone: Vec<SocketAddr>,
     },
     /// The request is over, for whatever reason. The host sends this for every request.
     Close(RequestId),
@@ -266,6 +271,8 @@ pub enum Effect {
     /// Store a record on the disk, in the place of any other for its name.
     SaveRecord(Record),
     DeleteRecord(Name),
+    /// Store the addresses of the node's present and former neighbours, in the place of the earlier list.
+    SaveNeighbours(Vec<SocketAddr>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -45,6 +45,7 @@ mod home;
 mod link;
 mod message;
 mod mirror;
+mod neighbours;
 mod piece;
 mod roles;
 mod routes;

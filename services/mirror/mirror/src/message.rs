@@ -12,6 +12,7 @@ use crate::{Digest, FileId, MAX_VALUE_BYTES, Name, Piece, Record, RequestId};
 /// No message that a node sends has a longer encoding.
 pub const MAX_MESSAGE_BYTES: usize = 1150;
 pub(crate) const PIECES_PER_MESSAGE: usize = 30;
+pub(crate) const NODES_PER_MESSAGE: usize = 56;
 pub(crate) const RECORDS_PER_MESSAGE: usize = 12;
 /// See [`Message::Copying`]. Unlike a verdict, this lets the writer send the record again later.
 pub(crate) const CANNOT_WRITE: u64 = u64::MAX;
@@ -81,6 +82,15 @@ pub enum Message {
     /// To a holder: delete this file. It had a wrong digest, or is purged.
     Doubt {
         file: FileId,
+    },
+    /// The reply to `Doubt`: these machines are or were my neighbours, and may have the file too.
+    Neighbours {
+        file: FileId,
+        nodes: Vec<SocketAddr>,
+    },
+    /// An operator has declared these machines gone for good.
+    Forget {
+        nodes: Vec<SocketAddr>,
     },
 
     /// To a keeper: copy these values from me.
@@ -195,6 +205,8 @@ layout!(enum Message "message of a mirror" {
     18 => Ask { request, name },
     19 => Answer { request, name, record },
     20 => Strained { piece },
+    21 => Neighbours { file, nodes in addresses },
+    22 => Forget { nodes in addresses },
 });
 
 fn value_size(input: &mut Reader) -> Result<u64, Malformed> {
@@ -203,6 +215,22 @@ fn value_size(input: &mut Reader) -> Result<u64, Malformed> {
 
 mod address {
     pub use quorate_chord::overlay::{read_address as decode, write_address as encode};
+}
+
+mod addresses {
+    use alloc::vec::Vec;
+    use core::net::SocketAddr;
+
+    use quorate_protocol::codec::{Malformed, Reader, Writer};
+
+    pub fn encode(nodes: &[SocketAddr], out: &mut Writer) {
+        out.u8(nodes.len() as u8);
+        nodes.iter().for_each(|node| super::address::encode(node, out));
+    }
+
+    pub fn decode(input: &mut Reader) -> Result<Vec<SocketAddr>, Malformed> {
+        (0..input.u8()?).map(|_| super::address::decode(input)).collect()
+    }
 }
 
 mod hash {

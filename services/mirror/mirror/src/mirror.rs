@@ -44,7 +44,10 @@ impl<R: Rules> Mirror<R> {
         self.roles.link.now += now_ms.saturating_sub(self.last_ms).min(MAX_GAP_MS);
         self.last_ms = self.last_ms.max(now_ms);
         match event {
-            Event::Seeds(seeds) => self.step_ring(overlay::Event::Seeds(seeds)),
+            Event::Seeds(seeds) => {
+                self.roles.seeds.clone_from(&seeds);
+                self.step_ring(overlay::Event::Seeds(seeds));
+            }
             Event::Leave => self.step_ring(overlay::Event::Leave),
             Event::Receive { from, message: Message::Ring(message) } => {
                 self.roles.link.heard(from, false);
@@ -88,6 +91,8 @@ impl<R: Rules> Mirror<R> {
         let successors = if self.ring.is_member() { self.ring.successors() } else { &[] };
         if successors != self.roles.routes.successors || self.ring.predecessor() != self.predecessor {
             self.predecessor = self.ring.predecessor();
+            let present = successors.iter().chain(&self.predecessor).map(|peer| peer.node).collect();
+            self.roles.neighbours.set_present(present, &self.roles.link);
             self.roles.ring_changed(successors);
         }
     }

@@ -19,6 +19,7 @@ use crate::cache::{Cache, cost};
 use crate::holder::Holder;
 use crate::home::Home;
 use crate::link::{Link, Member, Purpose, User, Work};
+use crate::neighbours::Neighbours;
 use crate::routes::Routes;
 use crate::{Config, Event, FileId, Message, Name, Piece, Record, RequestId, Rules};
 use keeper::{Incoming, Miss};
@@ -57,6 +58,8 @@ pub struct Roles {
     pub incoming: BTreeMap<Name, Incoming>,
     pub misses: Vec<Miss>,
     pub purges: Vec<Purge>,
+    pub neighbours: Neighbours,
+    pub seeds: Vec<SocketAddr>,
     pub verifies_before_last_piece: bool,
     pub newer_record_wins: bool,
 }
@@ -83,6 +86,8 @@ impl Roles {
             incoming: BTreeMap::new(),
             misses: Vec::new(),
             purges: Vec::new(),
+            neighbours: Neighbours::default(),
+            seeds: Vec::new(),
             verifies_before_last_piece: R::verifies_before_last_piece(),
             newer_record_wins: R::newer_record_wins(),
         }
@@ -97,6 +102,7 @@ impl Roles {
             Event::Receive { from, message } => self.receive(from, message),
             Event::RecoveredPiece { piece, bytes } => cache.recover_piece(piece, bytes, link),
             Event::RecoveredRecord(record) => cache.recover_record(record, link),
+            Event::RecoveredNeighbours(nodes) => self.neighbours.recover(nodes, link),
             Event::Damaged { piece, request } => {
                 cache.delete(piece, link);
                 if let Some(request) = request {
@@ -113,7 +119,7 @@ impl Roles {
             Event::Verified { request, matches } => self.on_verified(request, matches),
             Event::Probed { request, piece_ms } => self.note_speed(request, piece_ms),
             Event::WrongDigest(file) => self.condemn(file),
-            Event::Purge { request, file } => self.begin_purge(request, file),
+            Event::Purge { request, file, gone } => self.begin_purge(request, file, gone),
             Event::Close(request) => {
                 self.purges.retain(|purge| purge.request != request);
                 self.close_read(request);
@@ -157,7 +163,12 @@ impl Roles {
             Message::Unwanted { piece } => holder.unwanted(from, piece, cache, link),
             Message::Slow => holder.called_slow(link),
             Message::Strained { piece } => home.strained(from, piece, link),
-            Message::Doubt { file } => self.on_doubt(file),
+            Message::Doubt { file } => {
+                self.neighbours.report(from, file, link);
+                self.on_doubt(file);
+            }
+            Message::Neighbours { file, nodes } => self.purge_widened(file, &nodes),
+            Message::Forget { nodes } => self.neighbours.forget(&nodes),
             Message::Replicate { records, reason } => self.on_replicate(from, records, reason),
             Message::Verdicts { verdicts } => {
                 verdicts.into_iter().for_each(|(record, verdict)| self.on_verdict(from, record, verdict))
@@ -177,6 +188,7 @@ impl Roles {
         self.routes.tick(&mut self.link);
         self.home.tick(self.link.now);
         self.holder.tick(&self.cache, &mut self.link);
+        self.neighbours.tick(&mut self.link);
         self.tick_transfers();
         self.tick_reads();
         self.tick_wants();

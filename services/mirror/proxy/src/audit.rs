@@ -112,6 +112,6 @@ async fn run(node: &Arc<Node>, file: File, digest: Digest) {
         tracing::warn!("a file that was read in ranges does not match its digest, and is purged");
         node.counters.wrong_digests.add(1);
         node.step(Event::WrongDigest(file.id));
-        node.purge(file.id).await;
+        node.purge(file.id, &[]).await;
     }
 }

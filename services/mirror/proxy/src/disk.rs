@@ -3,6 +3,7 @@
 //! | path | content |
 //! |---|---|
 //! | `lock` | nothing; a running mirror has locked it |
+//! | `neighbours` | the addresses of present and former neighbours, one in each line |
 //! | `pieces/FILE-INDEX` | the bytes, and a CRC-64 over them and the piece's name |
 //! | `records/NAME` | an encoded record, and its CRC-64 |
 //! | `temporary/NUMBER.part` | a file that is being written |
@@ -15,6 +16,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,6 +29,8 @@ use tokio::sync::{mpsc, oneshot};
 use crate::counters::Counter;
 use crate::crc::{CRC_BYTES, Crc};
 use crate::web::identity::{from_hex, to_hex};
+
+const NEIGHBOURS: &str = "neighbours";
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -99,8 +103,16 @@ impl Disk {
     pub fn save_record(self: &Arc<Self>, record: &Record) {
         let mut bytes = Writer::whole(record).to_vec();
         bytes.extend(Crc::default().and(&bytes).to_bytes());
+        self.replace(self.record_path(record.name), bytes);
+    }
+
+    pub fn save_neighbours(self: &Arc<Self>, nodes: &[SocketAddr]) {
+        let text: String = nodes.iter().map(|node| node.to_string() + "\n").collect();
+        self.replace(self.root.join(NEIGHBOURS), text.into_bytes());
+    }
+
+    fn replace(self: &Arc<Self>, path: PathBuf, bytes: Vec<u8>) {
         let temporary = Temporary { disk: self.clone(), path: self.temporary_path() };
-        let path = self.record_path(record.name);
         self.change(move || {
             temporary.disk.repairing(&|| {
                 fs::write(&temporary.path, &bytes).and_then(|()| fs::rename(&temporary.path, &path))
@@ -242,6 +254,14 @@ fn scan(root: &Path) -> io::Result<Vec<Event>> {
         events.extend(record.map(Event::RecoveredRecord));
         Ok(record.is_some())
     })?;
+    match fs::read(root.join(NEIGHBOURS)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        content => {
+            let content = content?;
+            let nodes = String::from_utf8_lossy(&content).lines().flat_map(str::parse).collect();
+            events.push(Event::RecoveredNeighbours(nodes));
+        }
+    }
     Ok(events)
 }
 

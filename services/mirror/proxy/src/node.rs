@@ -118,9 +118,9 @@ impl Node {
     }
 
     /// Removes a file from the ring. Returns the nodes that were found, and whether each has confirmed that.
-    pub async fn purge(self: &Arc<Self>, file: FileId) -> Vec<(SocketAddr, bool)> {
+    pub async fn purge(self: &Arc<Self>, file: FileId, gone: &[SocketAddr]) -> Vec<(SocketAddr, bool)> {
         let mut session = self.begin(None);
-        self.step(Event::Purge { request: session.id, file });
+        self.step(Event::Purge { request: session.id, file, gone: gone.to_vec() });
         session.effects.recv().await;
         self.state.lock().mirror.confirmations(session.id)
     }
@@ -222,6 +222,7 @@ impl Node {
             Effect::Delete(piece) => self.disk.delete(piece),
             Effect::SaveRecord(record) => self.save_record(&record),
             Effect::DeleteRecord(name) => self.disk.delete_record(name),
+            Effect::SaveNeighbours(nodes) => self.disk.save_neighbours(&nodes),
             Effect::Deliver { request, .. }
             | Effect::Verify { request, .. }
             | Effect::End { request, .. }

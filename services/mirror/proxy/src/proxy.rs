@@ -168,7 +168,10 @@ async fn recover(
     let config = Config::at(address, random()? as u32, settings.max_bytes);
     let node = Arc::new(Node::new(config, random()?, disk, link, counters));
     for event in events {
-        node.step(event);
+        // A mirror without a peer port has left its ring.
+        if node.link.is_some() || !matches!(event, Event::RecoveredNeighbours(_)) {
+            node.step(event);
+        }
     }
     Ok(node)
 }

@@ -1,5 +1,6 @@
 //! `quorate mirror purge`: removes a file from all machines of a ring.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use quorate_ctl::Output;
@@ -15,6 +16,10 @@ pub(super) struct Purge {
     /// A header for the origin, such as credentials. Repeat the flag for each header
     #[arg(long, short = 'H', value_name = "NAME: VALUE")]
     header: Vec<String>,
+    /// Machines that are gone for good, or whose caches are deleted. The ring forgets them, so one that
+    /// returns with its cache serves the file again
+    #[arg(long, value_name = "ADDRESS:PORT,…", value_delimiter = ',')]
+    gone: Vec<SocketAddr>,
     /// A port of the mirror on this machine [default: the mirror in the URL, or else as for status]
     #[arg(long, value_name = "[ADDRESS:]PORT")]
     mirror: Option<String>,
@@ -31,7 +36,7 @@ impl Purge {
             _ => self.mirror.clone(),
         };
         let address = named.map_or_else(|| discovery::discover(self.data_dir.clone()), Ok)?;
-        let report = runtime.block_on(quorate_proxy::purge(&address, &self.url, &self.header))?;
+        let report = runtime.block_on(quorate_proxy::purge(&address, &self.url, &self.header, &self.gone))?;
         let count = &report["purged"];
         let text = format!("purged from {count} {}\n", if count == 1 { "machine" } else { "machines" });
         output.show_value(&report, &text).map_err(|error| error.to_string())?;
@@ -40,6 +45,10 @@ impl Purge {
         if silent.is_empty() {
             return Ok(());
         }
-        Err(format!("no answer from {}: purge again when all machines are back", silent.join(", ")))
+        Err(format!(
+            "no answer from {}: purge again when all machines are back, or name those that will not \
+             return in --gone",
+            silent.join(",")
+        ))
     }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_harness::cluster::bare;
 use quorate_harness::{TIMEOUT, wait_until};
+use rustix::process::Signal;
 
 use super::commands::run;
 use super::node::{IN_RING, Node, SECRET, await_ring, ring};
@@ -67,6 +68,31 @@ fn a_purge_removes_a_file_from_every_machine() {
         await_no_pieces(&nodes);
         nodes.iter().for_each(|node| node.get("/file").assert_is(200, &content(1, SMALL)));
     }
+}
+
+#[test]
+fn a_purge_fails_while_a_machine_is_out_of_the_ring() {
+    let origin = Origin::of(&content(1, SMALL));
+    let mut nodes = ring(2, &[&origin.flag()]);
+    let absent = nodes[1].peer_address();
+    let purge = |node: &Node, flag: &str, code| {
+        run(node.home.path(), &format!("purge {}/file {flag}", origin.url), code)
+    };
+    nodes.iter().for_each(|node| node.get("/file").assert_is(200, &content(1, SMALL)));
+    nodes[1].process.signal(Signal::STOP);
+    wait_until!(nodes[0].metric("ring_successors") == 0, TIMEOUT, "{}", nodes[0].status());
+    assert!(purge(&nodes[0], "", 1).contains(&absent));
+    nodes[1].process.signal(Signal::CONT);
+    await_ring(&nodes);
+    assert_eq!(purge(&nodes[0], "", 0), "purged from 2 machines\n");
+    await_no_pieces(&nodes);
+
+    // A machine that has left keeps its pieces too, and a restart of the other forgets nothing.
+    nodes[1].process.stop(Signal::TERM);
+    nodes[0].restart();
+    assert!(purge(&nodes[0], "", 1).contains(&absent));
+    purge(&nodes[0], &format!("--gone {absent}"), 0);
+    assert_eq!(purge(&nodes[0], "", 0), "purged from 1 machine\n");
 }
 
 #[test]

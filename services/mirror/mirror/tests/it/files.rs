@@ -269,7 +269,12 @@ fn an_origin_that_is_slow_for_all_gets_one_brief_hedge_at_a_time() {
 }
 
 fn purge(ring: &mut Ring, file: File) -> Outcome {
-    let request = ring.request(0, &|request| Event::Purge { request, file: file.id });
+    purge_without(ring, file, &[])
+}
+
+fn purge_without(ring: &mut Ring, file: File, gone: &[usize]) -> Outcome {
+    let gone = Vec::from_iter(gone.iter().map(|at| ring.hosts[*at].mirror.status().own.node));
+    let request = ring.request(0, &|request| Event::Purge { request, file: file.id, gone: gone.clone() });
     ring.outcome(request)
 }
 
@@ -292,6 +297,30 @@ fn a_purge_fails_if_a_node_is_silent() {
     ring.hosts[2].side = None;
     assert_eq!(purge(&mut ring, file(1)), Outcome::Failed(Failure::Broken));
     assert!(ring.hosts[..2].iter().all(|host| host.pieces.is_empty()));
+}
+
+#[test]
+fn a_purge_fails_until_a_dropped_node_is_declared_gone() {
+    for (nodes, dropped) in [(3, 2), (40, 2), (40, 3), (40, 4), (40, 5)] {
+        let mut ring = Ring::new(nodes, LARGE);
+        ring.hosts[dropped].side = None;
+        ring.run(15_000);
+        assert_eq!(purge(&mut ring, file(1)), Outcome::Failed(Failure::Broken), "{dropped} of {nodes}");
+        assert_eq!(purge_without(&mut ring, file(1), &[dropped]), Outcome::Complete);
+        assert_eq!(purge(&mut ring, file(1)), Outcome::Complete);
+    }
+}
+
+#[test]
+fn a_purge_needs_a_seed_that_has_never_answered() {
+    let mut ring = Ring::new(1, LARGE);
+    let mut host = Ring::new(2, LARGE).hosts.remove(1);
+    host.side = None;
+    ring.after(0, 0, Event::Seeds(vec![host.mirror.status().own.node]));
+    ring.hosts.push(host);
+    ring.run(100);
+    assert_eq!(purge(&mut ring, file(1)), Outcome::Failed(Failure::Broken));
+    assert_eq!(purge_without(&mut ring, file(1), &[1]), Outcome::Complete);
 }
 
 #[test]

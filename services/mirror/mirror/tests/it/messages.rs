@@ -9,7 +9,9 @@ use crate::fuzzing::{self, RECORD};
 
 #[test]
 fn encodings_are_the_recorded_ones() {
-    let mut messages = fuzzing::samples();
+    let is_new = |message: &Message| matches!(message, Message::Neighbours { .. } | Message::Forget { .. });
+    let (new, mut messages): (Vec<_>, Vec<_>) = fuzzing::samples().into_iter().partition(is_new);
+    encodings::check("tests/encodings/messages-level-8.txt", &Form::of(encodings::variant), new);
     messages.push(Message::Ring(quorate_chord::overlay::Message::Changed));
     encodings::check("tests/encodings/messages-level-6.txt", &Form::of(encodings::variant), messages);
     encodings::check("tests/encodings/record-level-6.txt", &Form::of(encodings::variant), [RECORD]);

@@ -180,7 +180,7 @@ impl Ring {
                 self.after(0, node, Event::Close(request));
             }
             Effect::Cancel(_) => self.cancelled += 1,
-            Effect::Reserved(_) => {}
+            Effect::Reserved(_) | Effect::SaveNeighbours(_) => {}
         }
     }
 

@@ -180,7 +180,8 @@ impl Port {
             (Some("purge"), _) => {
                 let url = read_body(body).await?;
                 let ports = self.downloads.lock().clone();
-                purge::serve(&ports, &String::from_utf8_lossy(&url), &head.headers, reply).await
+                purge::serve(&ports, &String::from_utf8_lossy(&url), head.uri.query(), &head.headers, reply)
+                    .await
             }
             _ if !is_read => Err(Refusal::of_method("GET, HEAD")),
             (Some(page), _) => status::serve(&self.node, page, reply).await,

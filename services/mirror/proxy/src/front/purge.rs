@@ -1,6 +1,8 @@
-//! `POST /.quorate/purge`, whose body is the URL of a file to remove from the ring; and its client.
+//! `POST /.quorate/purge`, whose body is the URL of a file to remove from the ring; and its client. The
+//! query `gone=ADDRESS,…` names machines that will not return.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, Method, StatusCode};
@@ -20,9 +22,12 @@ use crate::web::{identity, target};
 pub(super) async fn serve(
     ports: &[Arc<Downloads>],
     url: &str,
+    query: Option<&str>,
     headers: &HeaderMap,
     reply: &mut Reply,
 ) -> Result<(), Refusal> {
+    let gone = query.map_or(Some(Vec::new()), parse_gone);
+    let gone = gone.ok_or_else(|| Refusal::new(StatusCode::BAD_REQUEST, "expected gone=ADDRESS:PORT,…"))?;
     let url = Url::parse(url).filter(|url| !target::climbs(url.path()));
     let url = url.ok_or_else(|| Refusal::new(StatusCode::BAD_REQUEST, "expected the URL of a file"))?;
     let mut why = "the URL is neither below an --origin of this mirror, nor on the port of one".to_owned();
@@ -41,7 +46,7 @@ pub(super) async fn serve(
         for file in [current, last.filter(|_| last != current)].into_iter().flatten() {
             let hash = identity::short_hash(target.split('?').next().unwrap_or_default());
             tracing::info!("purging the path with hash {hash} on {}", port.address);
-            let confirmations = port.node.purge(file).await;
+            let confirmations = port.node.purge(file, &gone).await;
             if confirmations.is_empty() {
                 return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "too many purges are running"));
             }
@@ -58,6 +63,10 @@ pub(super) async fn serve(
     let report = json!({"purged": machines.len() - silent.len(), "silent": silent});
     reply.send_text("application/json", format!("{report}\n")).await;
     Ok(())
+}
+
+fn parse_gone(query: &str) -> Option<Vec<SocketAddr>> {
+    query.strip_prefix("gone=")?.split(',').map(|address| address.parse().ok()).collect()
 }
 
 /// Returns what a client asks this port for, given the file's URL at the origin or at the port.
@@ -80,8 +89,15 @@ pub async fn mirror_in(url: &str) -> Option<String> {
 ///
 /// # Errors
 /// Fails if no mirror answers there, or if it cannot tell which file the URL means.
-pub async fn purge(address: &str, url: &str, headers: &[String]) -> Result<Value, String> {
-    let page = page_url(address, "purge")?;
+pub async fn purge(
+    address: &str,
+    url: &str,
+    headers: &[String],
+    gone: &[SocketAddr],
+) -> Result<Value, String> {
+    let gone = Vec::from_iter(gone.iter().map(SocketAddr::to_string)).join(",");
+    let page =
+        page_url(address, &if gone.is_empty() { "purge".into() } else { format!("purge?gone={gone}") })?;
     let mut question = Question::new(page.clone(), HeaderMap::new());
     question.body = url.to_owned().into();
     for header in headers {
