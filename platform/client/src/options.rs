@@ -1,9 +1,9 @@
 //! The flags that all client commands share. Their names, environment variables and meanings are the same as
 //! in etcdctl.
 //!
-//! A flag overrides its environment variable. An empty variable counts as unset. `--command-timeout` is
-//! longer by default than etcdctl's five seconds, because a server needs seven seconds to report that it has
-//! no quorum.
+//! A flag overrides its environment variable. An empty variable counts as unset, but an empty keyspace or
+//! `--endpoints` is refused. `--command-timeout` is longer by default than etcdctl's five seconds, because a
+//! server needs seven seconds to report that it has no quorum.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -81,9 +81,23 @@ impl Options {
         self.endpoints.iter().any(|list| !list.0.is_empty())
     }
 
+    /// A script's unset variable must not turn a command to the default keyspace, or to another cluster.
+    fn check_target(&self) -> Result<(), ClientError> {
+        let why = if self.keyspace.as_ref().is_some_and(AsciiMetadataValue::is_empty) {
+            "the keyspace's name is empty: name one, such as `default`, or leave out the flag and \
+             QUORATE_KEYSPACE"
+        } else if !self.endpoints.is_empty() && !self.has_endpoints() {
+            "the list of endpoints is empty: name a server"
+        } else {
+            return Ok(());
+        };
+        Err(ClientError::Input(why.into()))
+    }
+
     /// Returns a client with these settings. Prompts for a missing password, but does not connect yet.
     pub fn client(&self) -> Result<Client, ClientError> {
         self.tuning.check()?;
+        self.check_target()?;
         let mut endpoints: Vec<Endpoint> = self.endpoints.iter().flat_map(|list| list.0.clone()).collect();
         if endpoints.is_empty() {
             endpoints.push(DEFAULT_ENDPOINT.parse().map_err(ClientError::Input)?);

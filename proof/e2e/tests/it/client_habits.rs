@@ -48,6 +48,27 @@ fn an_address_may_be_in_brackets() {
     }
 }
 
+#[test]
+fn an_empty_keyspace_or_list_of_endpoints_is_refused() {
+    let one = start(1);
+    let endpoint = one.endpoint(0);
+    one.ok(0, &["put", "a", "b"]);
+    let is_refused = |words: &[&str], variables: &[(&str, &str)]| {
+        let mut command = quorate();
+        command.args(words).env("ETCDCTL_ENDPOINTS", &endpoint).envs(variables.iter().copied());
+        let output = quorate_harness::process::output(&mut command);
+        output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains(" is empty: name")
+    };
+    for flag in [&["--keyspace", ""][..], &["--keyspace="], &["--endpoints", ""], &["--endpoints="]] {
+        assert!(is_refused(&[&["del", "a", "--prefix"], flag].concat(), &[]), "{flag:?}");
+    }
+    assert!(is_refused(&["del", "a", "--prefix"], &[("QUORATE_KEYSPACE", "")]));
+    for flag in ["--from-keyspace=", "--to-keyspace="] {
+        assert!(is_refused(&["follow", "--from", &endpoint, "--to", &endpoint, flag], &[]), "{flag}");
+    }
+    assert_eq!(one.ok(0, &["get", "a", "--keyspace=default"]), "a\nb\n");
+}
+
 /// Docker Compose files and scripts often set a variable or a flag to an empty value when they have no value
 /// for it.
 #[test]
@@ -59,12 +80,12 @@ fn empty_variables_and_flags_count_as_unset() {
     let mut variables: Vec<&str> =
         help.split("[env: ").skip(1).filter_map(|rest| rest.split(['=', ']']).next()).collect();
     assert!(variables.len() > 20, "{variables:?}");
-    variables.retain(|name| *name != "ETCDCTL_ENDPOINTS");
+    variables.retain(|name| !["ETCDCTL_ENDPOINTS", "QUORATE_KEYSPACE"].contains(name));
     let mut command = quorate();
     command.envs(variables.iter().map(|name| (name, ""))).env("ETCDCTL_ENDPOINTS", &endpoint);
     let output = command.args(["put", "a", "b"]).output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
-    ok(&["get", "a", "--endpoints", &endpoint, "--cacert=", "--cert", "", "--user=", "--keyspace="]);
+    ok(&["get", "a", "--endpoints", &endpoint, "--cacert=", "--cert", "", "--user="]);
     let skips =
         [("ETCDCTL_INSECURE_SKIP_TLS_VERIFY", "1"), ("ETCDCTL_ENDPOINTS", &endpoint), ("ETCDCTL_HEX", "0")];
     let output = quorate().args(["get", "a"]).envs(skips).output().expect("it runs");

@@ -5,6 +5,8 @@
 //! | `--flag=true`, `--flag=0` | `--flag`, or no flag |
 //! | `--cacert=`, `ETCDCTL_CACERT=` | not set: scripts and compose files leave unused settings empty |
 //! | `--rev 1 --rev 2` | the last one counts |
+//!
+//! An empty `--endpoints`, `--keyspace` or `QUORATE_KEYSPACE` is passed on, so that the client refuses it.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -23,7 +25,9 @@ pub(super) fn apply(command: Command, line: Vec<OsString>) -> (Command, Vec<OsSt
 
 fn patched(command: Command, off: &BTreeSet<String>) -> Command {
     let command = command.mut_args(|arg| {
-        let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|value| value.is_empty());
+        let is_empty = |name: &OsStr| {
+            name != "QUORATE_KEYSPACE" && std::env::var_os(name).is_some_and(|value| value.is_empty())
+        };
         let is_off = arg.get_long().is_some_and(|name| off.contains(name));
         let arg = if is_off || arg.get_env().is_some_and(is_empty) { arg.env(None::<&str>) } else { arg };
         match arg.get_action() {
@@ -72,6 +76,7 @@ impl Flags {
             }
             let next_is_empty = rest.peek().is_some_and(|next| next.is_empty());
             match split(&word) {
+                Some(("endpoints" | "keyspace", _)) => out.push(word),
                 Some((name, Some(""))) if self.shared.contains(name) => {}
                 Some((name, None)) if self.shared.contains(name) && next_is_empty => {
                     rest.next();
