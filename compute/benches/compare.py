@@ -75,7 +75,7 @@ def commands(data):
     tables = ["--table", f"rows={data}/rows.parquet", "--table", f"names={data}/names.parquet"]
     query = lambda text: [OURS, "sql", text, *tables, "--output", "{output}", "--cluster"]
     links, log = f"{data}/links.tsv", f"{data}/log.tsv"
-    pipe = ["mapreduce", "--input", f"{data}/text", "--map", "tr ' ' '\\n'", "--reduce", "uniq -c", "--output", "{output}"]
+    pipe = ["mapreduce", "--split-files", "--input", f"{data}/text", "--map", "tr ' ' '\\n'", "--reduce", "uniq -c", "--output", "{output}"]
     all_jobs = {
         "words": {"quorate": run("word-count", f"{data}/text"), "by hand": [HAND, "by-hand", f"{data}/text"]},
         "sort": {"quorate": [HAND, "sort", f"{data}/rows.parquet", "{output}"]},

@@ -47,9 +47,10 @@ pub fn pairs(cx: &Context, input: &str) -> Option<Dataset<(Text, Text)>> {
 /// Returns the lines of an input, each with the path of its file. If the input is the store's keys, each line
 /// consists of a key, a tab and the value, and the path is empty.
 #[track_caller]
-pub fn lines(cx: &Context, input: &str) -> Dataset<(Text, Text)> {
+pub fn lines(cx: &Context, input: &str, may_split: bool) -> Dataset<(Text, Text)> {
     match pairs(cx, input) {
         Some(keys) => keys.map(|(key, value)| (Text::default(), key + "\t" + &value)),
+        None if may_split => cx.named_text_splits(input),
         None => cx.named_text_file(input),
     }
 }

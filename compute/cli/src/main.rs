@@ -44,7 +44,8 @@ enum Verb {
     ///
     /// Both commands read lines and write lines. Each line that the map command writes is a key, a tab and a
     /// value. The reduce command gets these lines sorted, so equal keys follow each other. The map command
-    /// runs once for each file, and the reduce command once for each partition that is not empty.
+    /// runs once for each file that is not empty, and gets all its lines. For the store's keys, it runs once
+    /// for each partition. The reduce command runs once for each partition that is not empty.
     Mapreduce {
         #[command(flatten)]
         commands: mapreduce::Commands,

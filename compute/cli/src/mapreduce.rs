@@ -20,6 +20,11 @@ pub struct Commands {
     /// The reduce command, for example: uniq -c
     #[arg(long, value_name = "COMMAND")]
     reduce: String,
+    /// Split files between lines, so that all partitions get the same amount. The map command then runs once
+    /// for each part, and must not rely on a file's first line, on line numbers, or on earlier lines
+    #[arg(long)]
+    #[serde(default)]
+    split_files: bool,
 }
 
 impl Commands {
@@ -33,7 +38,7 @@ pub fn lines(cx: &Context, commands: &Commands) -> Result<Dataset<Text>, quorate
     let job = job_id(cx);
     let streaming =
         |command: &String, is_map| Streaming { command: command.clone(), job: job.clone(), is_map };
-    let lines = input::lines(cx, &commands.input)
+    let lines = input::lines(cx, &commands.input, commands.split_files)
         .stream(streaming(&commands.map, true))
         .sort_lines()
         .map(|line| (Text::default(), line))

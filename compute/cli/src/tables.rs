@@ -12,9 +12,10 @@ use crate::reading::{self, Reading};
 #[derive(Args, Clone, Deserialize, Serialize)]
 pub struct Tables {
     /// Define a table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The file extension sets the format: csv,
-    /// tsv, json or parquet. Other files are read as text, with one column, `line`. A folder may be a table
-    /// of Delta Lake. NAME=keys:PREFIX is a table of the store's keys, with the columns `key` and `value`.
-    /// NAME=topic:TOPIC is a table of a topic's records
+    /// tsv, json or parquet. Other files are read as text, with one column, `line`. The first line of csv
+    /// and tsv is the header, unless --read says header=no. A folder may be a table of Delta Lake.
+    /// NAME=keys:PREFIX is a table of the store's keys, with the columns `key` and `value`. NAME=topic:TOPIC
+    /// is a table of a topic's records
     #[arg(long = "table", value_name = "NAME=PATTERN", value_parser = parse_table)]
     tables: Vec<(String, String)>,
     /// Override how files are read, for all tables or only for TABLE; for example header=no. The options,

@@ -52,7 +52,7 @@ impl Command {
             Command::Jobs { store } => list(&store).await,
             Command::Cancel { id, store } => {
                 let client = store.connect().await?;
-                let was_active = cancel(&client, &store.secret()?.in_store(&client).await?, &id).await?;
+                let was_active = cancel(&client, &store.secret()?.in_store(&store).await?, &id).await?;
                 if was_active { Ok(()) } else { Err(Error::new(format!("{id} has ended already"))) }
             }
             Command::Lineage { id, store } => {

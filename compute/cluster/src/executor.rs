@@ -96,7 +96,6 @@ pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     let secret = options.store.secret()?;
     options.listen.check_protected(&options.store).await?;
     let store = options.store.connect().await?;
-    let secret = secret.in_store(&store).await?;
     let build = build()?;
     let mut schedulers = follow(&store, SCHEDULER).await?;
     let told_to_end = options.parent.ended();
@@ -200,7 +199,8 @@ async fn serve_one(
         secret: secret.fingerprint(),
     };
     let key = format!("{EXECUTORS}{id}");
-    let value = secret.sign(&key, &address)?;
+    // An executor can outlive its store, so it asks for the identity each time.
+    let value = secret.clone().in_store(&options.store).await?.sign(&key, &address)?;
     store.clone().put(key, value, Some(PutOptions::new().with_lease(lease))).await?;
     println!("the executor {}:{port} serves the scheduler at {endpoint}", options.listen.host);
     Ok(poll_loop(client, executor, codec, None, None, ExecutorHealth::new()).await?)

@@ -15,7 +15,7 @@
 //! | `jobs`, `codec` | jobs by name, and their stages as bytes |
 //! | `lineage`, `partitions`, `reports`, `history` | what happens when an executor dies, and the check that no record was lost or doubled |
 //! | `listen`, `secret`, `signals` | a process's addresses, the authentication of its callers, and its shutdown |
-//! | `store`, `record` | the keys under `/compute/` |
+//! | `store`, `record`, `identity` | the keys under `/compute/`, and which store they belong to |
 //! | `keys` | the store's other keys, as the input and output of datasets |
 //! | `app`, `command`, `run_target`, `progress`, `local` | the command line |
 
@@ -28,6 +28,7 @@ mod error;
 mod executor;
 mod executor_service;
 mod history;
+mod identity;
 mod jobs;
 mod keys;
 mod lineage;

@@ -11,7 +11,7 @@
 //! With a [`Secret`], job records and the addresses of executors are signed. A job record's signature also
 //! covers the create revision and the version of its key. That pair of numbers never repeats for a key, so an
 //! attacker cannot rerun a job by writing back an old signed value. A restored store skips ahead in its
-//! revisions, and all signatures cover the store's cluster id.
+//! revisions, and all signatures cover the store's [identity](crate::identity).
 
 use std::collections::BTreeMap;
 use std::fmt;

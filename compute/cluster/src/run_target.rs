@@ -176,7 +176,7 @@ impl RunTarget {
         take: impl FnOnce(&Path, &[String]) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let (secret, store) = (self.store.secret()?, self.store.connect().await?);
-        let secret = secret.in_store(&store).await?;
+        let secret = secret.in_store(&self.store).await?;
         let (target, _parent) = self.target()?;
         let request = Request {
             name: name.to_owned(),

@@ -17,7 +17,7 @@ use quorate_dataset::datafusion::prelude::SessionConfig;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tonic::transport::server::TcpIncoming;
 
 use crate::codec::Codec;
@@ -58,7 +58,7 @@ pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     let secret = options.store.secret()?;
     options.listen.check_protected(&options.store).await?;
     let store = options.store.connect().await?;
-    let secret = secret.in_store(&store).await?;
+    let secret = secret.in_store(&options.store).await?;
     let listener = options.listen.bind().await?;
     let port = listener.local_addr()?.port();
     let address = Address {
@@ -125,20 +125,14 @@ async fn lead(
     loop {
         let mut now = decoded(&records.borrow_and_update());
         refuse_unsigned(&store, &secret, &mut now).await;
-        known.retain(|id, task: &mut tokio::task::AbortHandle| {
-            match now.get(id).map(|(record, _)| &record.state) {
-                Some(state) if !state.has_ended() => return true,
-                // Do not abort the Tokio task that drives the job. It has marked the job as done, and still
-                // has files to remove.
-                Some(State::Done { .. }) => {}
-                _ => task.abort(),
-            }
-            false
-        });
-        for (id, (record, entry)) in &now {
-            if record.state.has_ended() || known.contains_key(id) {
-                continue;
-            }
+        abort_ended(&mut known, &now);
+        let is_new = |id: &String, record: &Record| !record.state.has_ended() && !known.contains_key(id);
+        let new = Vec::from_iter(now.iter().filter(|(id, (record, _))| is_new(id, record)));
+        if !new.is_empty() {
+            // The watch reconnects, so the records could come from a new store at the same address.
+            secret.check_store(&options.store).await?;
+        }
+        for (id, (record, entry)) in new {
             let (driver, places) = (driver.clone(), places.clone());
             let (name, record, entry) = (id.clone(), record.clone(), entry.clone());
             let task = running.spawn(async move {
@@ -152,6 +146,20 @@ async fn lead(
         while running.try_join_next().is_some() {}
         records.changed().await.map_err(|_| Error::new("the store's keys are followed no longer"))?;
     }
+}
+
+/// Removes the tasks of jobs that have ended or are gone, and aborts them.
+fn abort_ended(known: &mut HashMap<String, AbortHandle>, records: &BTreeMap<String, (Record, Entry)>) {
+    known.retain(|id, task| {
+        match records.get(id).map(|(record, _)| &record.state) {
+            Some(state) if !state.has_ended() => return true,
+            // Do not abort the Tokio task that drives the job. It has marked the job as done, and still
+            // has files to remove.
+            Some(State::Done { .. }) => {}
+            _ => task.abort(),
+        }
+        false
+    });
 }
 
 /// Returns a view of `all` with only those executors whose entries are signed with the secret.

@@ -21,7 +21,6 @@ use ballista_core::utils::{
 };
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use etcd_client::Client;
 use quorate_dataset::datafusion::prelude::SessionConfig;
 use quorate_filesystem::unique_name;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
@@ -31,6 +30,8 @@ use serde::Serialize;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig};
 
 use crate::error::Error;
+use crate::identity;
+use crate::store::Access;
 
 /// The minimum length of a secret. Anyone who reads a signature could brute-force a short secret offline.
 const LEAST_BYTES: usize = 16;
@@ -49,8 +50,8 @@ pub const FLAG: &str = "--secret-file";
 #[derive(Clone, Default)]
 pub struct Secret {
     keys: Option<Arc<Keys>>,
-    /// The cluster id of the store in which signatures are valid.
-    store: u64,
+    /// The [identity] of the store in which signatures are valid.
+    store: Vec<u8>,
 }
 
 struct Keys {
@@ -105,13 +106,21 @@ impl Secret {
             authority: Certificate::from_pem(authority.pem()),
             identity: Identity::from_pem(certificate.pem(), key.serialize_pem()),
         };
-        Ok(Secret { keys: Some(Arc::new(keys)), store: 0 })
+        Ok(Secret { keys: Some(Arc::new(keys)), store: vec![] })
     }
 
     /// Returns the secret whose signatures are valid in this store only.
-    pub async fn in_store(self, store: &Client) -> Result<Self, Error> {
-        let answer = store.clone().get("/compute", None).await?;
-        Ok(Secret { store: answer.header().map_or(0, |header| header.cluster_id()), ..self })
+    pub async fn in_store(self, store: &Access) -> Result<Self, Error> {
+        if !self.is_set() {
+            return Ok(self);
+        }
+        Ok(Secret { store: identity::of_store(store).await?.as_bytes().to_vec(), ..self })
+    }
+
+    /// Fails if another store now answers at the address of the one in which signatures are valid.
+    pub async fn check_store(&self, store: &Access) -> Result<(), Error> {
+        let is_same = self.clone().in_store(store).await?.store == self.store;
+        if is_same { Ok(()) } else { Err(Error::new("the store has been replaced by another one")) }
     }
 
     pub fn is_set(&self) -> bool {
@@ -131,7 +140,7 @@ impl Secret {
         let Some(keys) = &self.keys else { return Ok(json) };
         let members = &json[1..];
         let signature =
-            BASE64_STANDARD.encode(hmac::sign(&keys.signing, &message(self.store, place, members)));
+            BASE64_STANDARD.encode(hmac::sign(&keys.signing, &message(&self.store, place, members)));
         Ok([SIGNATURE, signature.as_bytes(), b"\",", members].concat())
     }
 
@@ -150,7 +159,7 @@ impl Secret {
             Some((BASE64_STANDARD.decode(signature).ok()?, rest.strip_prefix(b"\",")?))
         };
         parts().is_some_and(|(signature, members)| {
-            hmac::verify(&keys.signing, &message(self.store, place, members), &signature).is_ok()
+            hmac::verify(&keys.signing, &message(&self.store, place, members), &signature).is_ok()
         })
     }
 
@@ -208,8 +217,8 @@ fn create(path: &Path) -> io::Result<()> {
     linked.or_else(|error| if error.kind() == ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
 }
 
-fn message(store: u64, place: &str, members: &[u8]) -> Vec<u8> {
-    [&store.to_be_bytes()[..], &place.len().to_be_bytes(), place.as_bytes(), members].concat()
+fn message(store: &[u8], place: &str, members: &[u8]) -> Vec<u8> {
+    [&store.len().to_be_bytes()[..], store, &place.len().to_be_bytes(), place.as_bytes(), members].concat()
 }
 
 #[cfg(test)]
@@ -253,7 +262,7 @@ mod tests {
         assert!(same.has_signed("a", &signed));
         assert_eq!(serde_json::from_slice::<serde_json::Value>(&signed).unwrap()["state"], "queued");
         assert!(!other.has_signed("a", &signed) && !ours.has_signed("b", &signed));
-        assert!(!Secret { store: 1, ..same }.has_signed("a", &signed));
+        assert!(!Secret { store: vec![1], ..same }.has_signed("a", &signed));
         assert!(!ours.has_signed("a", &Secret::default().sign("a", &object).unwrap()));
         for at in 0..signed.len() {
             let mut changed = signed.clone();

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use clap::Args;
 use etcd_client::{
-    Certificate, Client, ConnectOptions, EventType, GetOptions, Identity, KeyValue, TlsOptions, WatchOptions,
+    BalancedChannelBuilder, Certificate, Client, ConnectOptions, EventType, GetOptions, Identity, KeyValue,
+    TlsOptions, WatchOptions,
 };
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -78,7 +79,7 @@ impl Access {
         }
     }
 
-    pub async fn connect(&self) -> Result<Client, Error> {
+    fn options(&self) -> Result<ConnectOptions, Error> {
         let read = |path: &PathBuf| {
             std::fs::read(path).map_err(|error| Error::new(format!("{}: {error}", path.display())))
         };
@@ -96,14 +97,30 @@ impl Access {
             }
             options = options.with_tls(tls);
         }
-        let mut client = Client::connect(&self.endpoints, Some(options)).await?;
+        Ok(options)
+    }
+
+    /// Returns a client that makes its calls over a channel of `builder`.
+    pub(crate) async fn client_over(
+        &self,
+        builder: impl BalancedChannelBuilder<Error = tonic::transport::Error>,
+    ) -> Result<Client, Error> {
+        Ok(Client::connect_with_balanced_channel(&self.endpoints, Some(self.options()?), builder).await?)
+    }
+
+    pub(crate) fn no_answer(&self) -> Error {
+        Error::new(format!("no store answers at {}", self.endpoints.join(", ")))
+    }
+
+    pub async fn connect(&self) -> Result<Client, Error> {
+        let mut client = Client::connect(&self.endpoints, Some(self.options()?)).await?;
         // The client connects lazily, so make one call to find out whether the store answers.
         match timeout(Duration::from_secs(5), client.get("/compute", None)).await {
             Ok(Err(etcd_client::Error::GRpcStatus(status))) if status.code() != tonic::Code::Unavailable => {
                 return Err(etcd_client::Error::GRpcStatus(status).into());
             }
             Ok(Ok(_)) => {}
-            _ => return Err(Error::new(format!("no store answers at {}", self.endpoints.join(", ")))),
+            _ => return Err(self.no_answer()),
         }
         Ok(client)
     }

@@ -75,17 +75,26 @@ impl Context {
     /// Reads the lines of UTF-8 files in order, without their line endings.
     #[track_caller]
     pub fn text_file(&self, pattern: &str) -> Dataset<Text> {
-        self.lines(Step::here("text_file"), pattern, |_, line| Text::new(line))
+        let files = TextFiles { pattern: pattern.to_owned(), may_split: true };
+        self.lines(Step::here("text_file"), files, |_, line| Text::new(line))
     }
 
-    /// Reads lines, each with the path of its file.
+    /// Reads lines, each with the path of its file. All lines of a file are in one partition.
     #[track_caller]
     pub fn named_text_file(&self, pattern: &str) -> Dataset<(Text, Text)> {
-        self.lines(Step::here("named_text_file"), pattern, |path, line| (Text::new(path), Text::new(line)))
+        let files = TextFiles { pattern: pattern.to_owned(), may_split: false };
+        self.lines(Step::here("named_text_file"), files, |path, line| (Text::new(path), Text::new(line)))
     }
 
-    fn lines<T: 'static>(&self, step: Step, pattern: &str, make: fn(&str, &str) -> T) -> Dataset<T> {
-        let node = Arc::new(Node::Source { step, source: Box::new(TextFiles(pattern.to_owned())) });
+    /// Like [`named_text_file`](Context::named_text_file), but splits files to make partitions of equal size.
+    #[track_caller]
+    pub fn named_text_splits(&self, pattern: &str) -> Dataset<(Text, Text)> {
+        let files = TextFiles { pattern: pattern.to_owned(), may_split: true };
+        self.lines(Step::here("named_text_splits"), files, |path, line| (Text::new(path), Text::new(line)))
+    }
+
+    fn lines<T: 'static>(&self, step: Step, files: TextFiles, make: fn(&str, &str) -> T) -> Dataset<T> {
+        let node = Arc::new(Node::Source { step, source: Box::new(files) });
         let read = move |task: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(T) -> Flow| {
             text::read(step, task, inputs, &mut |path, line| sink(make(path, line)))
         };
@@ -98,8 +107,7 @@ impl Context {
         self.columns(Step::here("csv"), Format::Csv, pattern, columns, &Options::default())
     }
 
-    /// Like [`csv`](Context::csv), with options that override inference, as in `options.set("separator",
-    /// ";")`.
+    /// Like [`csv`](Context::csv), with options such as `options.set("header", "no")`.
     #[track_caller]
     pub fn csv_with<T: Row>(&self, pattern: &str, columns: &[&str], options: &Options) -> Dataset<T> {
         self.columns(Step::here("csv_with"), Format::Csv, pattern, columns, options)

@@ -68,12 +68,10 @@ impl Dataset<Text> {
 /// Environment variables of a command.
 pub type Variables = Vec<(&'static str, String)>;
 
-/// A function that produces the commands' input: it starts each command with [`Lines::begin`], and then
-/// writes that command's lines.
+/// Produces the commands' input: it starts each command with [`Lines::begin`], and then writes its lines.
 pub type Feed<'a> = dyn FnMut(&mut Lines) -> Flow + Send + 'a;
 
-/// The standard input of a task's shell commands. If there are several commands, each starts when the
-/// previous one has ended.
+/// The standard input of a task's shell commands. Each command starts when the previous one has ended.
 pub struct Lines {
     requests: SyncSender<Variables>,
     inputs: Receiver<ChildStdin>,
@@ -133,8 +131,7 @@ pub struct Pipe<'a> {
     pub step: Step,
     pub command: &'a str,
     pub task: &'a Task,
-    /// A function that receives each line of the command's standard error. If `None`, the lines go to this
-    /// process's standard error.
+    /// Receives each line of the command's standard error, which otherwise is that of this process.
     pub reports: Option<fn(&Task, &[u8])>,
 }
 

@@ -50,8 +50,7 @@ impl Dataset<(Text, Text)> {
                 let mut current = None;
                 produce(task, inputs, &mut |(file, line)| {
                     if current.as_ref() != Some(&file) {
-                        // The second argument tells `begin` that no further command will follow. That is
-                        // known only for lines without a file name, which all go to one command.
+                        // Lines without a file name all go to one command, so that is the last one.
                         lines.begin(streaming.variables(task, &file), file.is_empty())?;
                         current = Some(file);
                     }

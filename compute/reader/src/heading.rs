@@ -2,6 +2,9 @@
 //!
 //! A line is skipped only if it is clearly not a row, and the user then gets a warning. A file is refused if
 //! it is unclear whether a line is a title, the header or a row.
+//!
+//! The first line of the table is its header, unless an option says otherwise. Values never decide that it is
+//! a row, since names can be numbers or dates. They only cause a doubt, for which a query is refused.
 
 use crate::declared::by_name;
 use crate::inferred_type::InferredType;
@@ -93,8 +96,7 @@ impl Lines<'_> {
         heading
     }
 
-    /// Returns a message if the first line was taken for a header but may be data, or was taken for data but
-    /// may be a header.
+    /// Returns a message if the first line may be a row.
     fn doubt_of_header(&self, heading: &Heading, options: &Options) -> Option<String> {
         let [Record { line, values, .. }, rows @ ..] = self.records.get(heading.title..)? else {
             return None;
@@ -104,29 +106,17 @@ impl Lines<'_> {
                 format!("line {line} may be the header or a comment. The option header=yes or comment=# decides that")
             });
         }
-        if heading.has_header {
-            let is_declared = values.iter().any(|name| by_name(&options.columns, name).is_some());
-            let repeats =
-                |row: &&Record| values.iter().zip(&row.values).any(|(a, b)| a == b && !a.is_empty());
-            let cause = match () {
-                () if is_declared || self.is_surely_header(heading.title) => return None,
-                () if !options.columns.is_empty() => "has none of the declared names".to_owned(),
-                () => format!("has a value in common with line {}", rows.iter().find(repeats)?.line),
-            };
-            return Some(format!(
-                "line {line} {cause}, so it may be a row or the header. The option header decides that"
-            ));
+        if !heading.has_header || values.iter().all(|value| is_typed(value)) {
+            return Some(format!("line {line} may be a row or the header. The option header decides that"));
         }
-        // Whether a value could name a column: text, a year, or the column's position, which pandas writes as
-        // the name of an unnamed column.
-        let is_name = |(at, value): (usize, &String)| {
-            !is_typed(value)
-                || value
-                    .parse()
-                    .is_ok_and(|number: usize| at > 0 && (number == at - 1 || (1900..2100).contains(&number)))
+        let is_declared = values.iter().any(|name| by_name(&options.columns, name).is_some());
+        let repeats = |row: &&Record| values.iter().zip(&row.values).any(|(a, b)| a == b && !a.is_empty());
+        let cause = match () {
+            () if is_declared || self.is_surely_header(heading.title) => return None,
+            () if !options.columns.is_empty() => "has none of the declared names".to_owned(),
+            () => format!("has a value in common with line {}", rows.iter().find(repeats)?.line),
         };
-        let doubt = format!("line {line} may be a row or the header. The option header decides that");
-        values.iter().enumerate().all(is_name).then_some(doubt)
+        Some(format!("line {line} {cause}, so it may be a row or the header. The option header decides that"))
     }
 
     fn find_title(&self, heading: &mut Heading, options: &Options) {

@@ -122,7 +122,7 @@ impl Sniffer<'_> {
             let mut columns = Columns::default();
             let at = columns.position("line");
             columns.all[at].seen = InferredType::Text;
-            return Ok(FileSchema { file, columns, nameless: None });
+            return Ok(FileSchema { file, columns });
         }
         let mut head = vec![];
         let text = file.open().map_err(failed)?;
@@ -204,8 +204,7 @@ impl Sniffer<'_> {
         let Heading { warnings, doubts, .. } = found.heading.clone();
         let mut file = FileLayout { form, cuts, warnings, doubts, ..file.clone() };
         rows.conclude(&mut file, self.options, is_last || self.depth == Depth::All);
-        let nameless = found.names.is_none().then_some(found.width).filter(|width| *width > 0);
-        Ok(FileSchema { file, columns: rows.columns, nameless })
+        Ok(FileSchema { file, columns: rows.columns })
     }
 
     /// Samples some byte ranges of a long file. Ranges that contain a quote are skipped, because the record
@@ -330,7 +329,7 @@ impl Sniffer<'_> {
             }
         };
         rows.conclude(&mut file, self.options, is_last || self.depth == Depth::All);
-        Ok(FileSchema { file, columns: rows.columns, nameless: None })
+        Ok(FileSchema { file, columns: rows.columns })
     }
 
     fn objects<R: Read>(

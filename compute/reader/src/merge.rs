@@ -93,7 +93,7 @@ impl Columns {
         let names: Vec<String> = columns.iter().map(|column| self.name_of(&column.name, columns)).collect();
         let mut places = vec![];
         for (at, (column, name)) in columns.iter().zip(names).enumerate() {
-            let is_needed = schema.nameless.is_some()
+            let is_needed = matches!(schema.file.form, Form::Csv { has_header: false, .. })
                 || column.seen != InferredType::Nothing
                 || column.name != unnamed(at);
             let place = is_needed.then(|| self.position(&name));
@@ -148,9 +148,6 @@ fn check_types(known: &ColumnLayout, new: &ColumnLayout, path: &Path) -> Result<
 pub struct FileSchema {
     pub file: FileLayout,
     pub columns: Columns,
-    /// The number of fields, if the file has no header. The column names may then come from
-    /// another file's header.
-    pub nameless: Option<usize>,
 }
 
 /// Merges the columns of all files by name.
@@ -158,11 +155,10 @@ pub struct FileSchema {
 /// # Errors
 /// Fails if:
 /// * a CSV file shares no column name with the first file that has column names;
-/// * a file has no header, and a different number of columns than that first file;
 /// * no type can hold a column's values from all files.
 pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool) -> Result<Layout, Error> {
     let is_declared = !options.columns.is_empty();
-    let header = schemas.iter().find(|schema| schema.nameless.is_none() && !schema.columns.all.is_empty());
+    let header = schemas.iter().find(|schema| !schema.columns.all.is_empty());
     let header = header.filter(|_| !is_declared).map(|schema| {
         let names: Vec<String> = schema.columns.all.iter().map(|column| column.name.clone()).collect();
         (schema.file.path.clone(), names)
@@ -175,7 +171,7 @@ pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool)
     let mut all_places = vec![];
     for schema in &mut schemas {
         if let Some(header) = &header {
-            take_names(&schema.file, &mut schema.columns.all, schema.nameless, header)?;
+            check_names(&schema.file, &schema.columns.all, header)?;
         }
         all_places.push(if is_declared {
             declared_places(schema, options)?
@@ -244,23 +240,12 @@ fn declared_places(schema: &FileSchema, options: &Options) -> Result<Vec<Option<
     Ok(places)
 }
 
-/// Checks a file's columns against `names`, which come from the header of another file, at `path`. A CSV file
-/// with a header must share at least one of these names. A file without a header must have the same number of
-/// columns, and its columns get these names.
-fn take_names(
+/// Checks that a CSV file has at least one of the `names` of another file, at `path`.
+fn check_names(
     file: &FileLayout,
-    columns: &mut [ColumnLayout],
-    nameless: Option<usize>,
+    columns: &[ColumnLayout],
     (path, names): &(PathBuf, Vec<String>),
 ) -> Result<(), Error> {
-    if let Some(width) = nameless {
-        if width != names.len() {
-            let cause = format!("it has no header, and {width} columns, not the {}", names.len());
-            return Err(Error::new(&file.path, None, format!("{cause} of {}", path.display())));
-        }
-        columns.iter_mut().zip(names).for_each(|(column, name)| column.name.clone_from(name));
-        return Ok(());
-    }
     let is_shared = |column: &ColumnLayout| names.iter().any(|name| name.eq_ignore_ascii_case(&column.name));
     let is_csv = matches!(file.form, Form::Csv { .. });
     if is_csv && !columns.is_empty() && !columns.iter().any(is_shared) {

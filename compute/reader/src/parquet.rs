@@ -143,7 +143,7 @@ pub fn infer(path: &Path, options: &Options, depth: Depth) -> Result<FileSchema>
     let form = Form::Parquet { groups, columns: vec![], nanoseconds };
     let rows = footer.metadata().file_metadata().num_rows().try_into().ok();
     let file = FileLayout { rows, ..FileLayout::new(path, (bytes, version), FileEncoding::default(), form) };
-    Ok(FileSchema { file, columns, nameless: None })
+    Ok(FileSchema { file, columns })
 }
 
 /// Returns the least and the greatest value that a file states for a column of integers or dates.

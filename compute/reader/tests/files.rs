@@ -217,16 +217,12 @@ fn columns_are_matched_by_name() {
         "Id bigint, Town text, ID bigint, id bigint\n1 | York | - | -\n- | Hull | 2 | 3"
     );
     assert_eq!(read(&["Id\n1", "ID\n2.5"]), "Id double\n1.0\n2.5");
-    assert_eq!(
-        read(&["id,name\n1,Ada", "Bob,York\nCyd,Hull"]).split(" names").next(),
-        Some("its first line has none of the")
-    );
-    // Only the first file has the header, as in a table that was cut with the Unix tool `split`.
-    assert_eq!(read(&["id,name\n1,Ada", "2,Bob\n3,Cyd"]), "id bigint, name text\n1 | Ada\n2 | Bob\n3 | Cyd");
-    assert_eq!(
-        read(&["id,name\n1,Ada", "2,Bob,x\n3,Cyd,y"]).split(" of ").next(),
-        Some("it has no header, and 3 columns, not the 2")
-    );
+    for rows in ["Bob,York\nCyd,Hull", "2,Bob\n3,Cyd"] {
+        assert!(
+            read(&["id,name\n1,Ada", rows]).starts_with("its first line has none of the names"),
+            "{rows}"
+        );
+    }
 }
 
 #[test]

@@ -5,6 +5,9 @@
 //! request for the last stable offsets waits for those that some partition may have shown. One such wait
 //! precedes round 1, so the rounds complete each transaction that round 0 has begun. Another one precedes an
 //! extra round, which finds the tags of the transactions that the last round has split. Those are left out.
+//!
+//! A followed topic is refused. Its partitions are copied independently, and batches do not name their
+//! transaction, so nothing here shows whether another partition still lacks a part of one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -77,6 +80,7 @@ impl Search {
         if let Some((_, first, _)) = self.topics.first() {
             topic.share_runtime(first);
         }
+        topic.check_whole_transactions().map_err(about(name))?;
         let part = |(index, offsets): (i32, Range<i64>)| {
             (index, Part { stable_offset: offsets.end, offsets, hidden: vec![] })
         };

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate_kafka::Code;
-use quorate_kafka::messages::{fetch, list_offsets, list_transactions, metadata};
+use quorate_kafka::messages::{describe_configs, fetch, list_offsets, list_transactions, metadata};
+use quorate_kafka::{Code, FOLLOWED_SETTING, is_quorate};
 use quorate_kafka_client::{Brokers, Failure};
 use quorate_streams::batch;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,8 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
+
+const TOPIC_RESOURCE: i8 = 2;
 
 /// The timestamps that stand for a partition's start and end.
 const EARLIEST: i64 = -2;
@@ -60,6 +62,7 @@ struct Leaders {
     name: String,
     /// The topic's id. It is 0 until it is known, and before Kafka 2.8.
     id: u128,
+    is_quorate: bool,
     /// The broker that leads each partition. It is empty if they must be looked up.
     by_partition: BTreeMap<i32, i32>,
 }
@@ -73,7 +76,8 @@ impl<'a> Topic<'a> {
             Brokers::new("quorate-compute", servers, security).map_err(|failure| failure.message)?;
         let runtime =
             Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
-        let leaders = Leaders { brokers, name: name.to_owned(), id, by_partition: BTreeMap::new() };
+        let leaders =
+            Leaders { brokers, name: name.to_owned(), id, is_quorate: false, by_partition: BTreeMap::new() };
         Ok(Topic { leaders, cut: Cut::new(), runtime: Rc::new(runtime), is_cancelled })
     }
 
@@ -100,6 +104,12 @@ impl<'a> Topic<'a> {
             let range = |((at, start), end): ((i32, i64), i64)| (at, start..end.max(start));
             Ok(starts.into_iter().zip(ends.into_values()).map(range).collect())
         })
+    }
+
+    /// Fails if the topic's partitions can have a part of a transaction without any sign of it. A topic that
+    /// has passed never fails again.
+    pub(crate) fn check_whole_transactions(&mut self) -> Result<(), String> {
+        self.retry(async |leaders| leaders.check_whole_transactions().await)
     }
 
     /// Waits for the transactions with keys that are prepared for the topic's partitions.
@@ -242,12 +252,38 @@ impl Leaders {
             return Err(Failure::permanent("it has been deleted and created again"));
         }
         self.id = topic.topic_id;
+        self.is_quorate = answer.cluster_id.as_deref().is_some_and(is_quorate);
         self.by_partition = topic.partitions.iter().map(|it| (it.index, it.leader_id)).collect();
         if self.by_partition.is_empty() { Err(incomplete()) } else { Ok(()) }
     }
 
     fn leader(&self, partition: i32) -> Result<i32, Failure> {
         self.by_partition.get(&partition).copied().ok_or_else(incomplete)
+    }
+
+    async fn check_whole_transactions(&self) -> Result<(), Failure> {
+        if !self.is_quorate {
+            return Ok(());
+        }
+        let resource = describe_configs::RequestResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: self.name.clone(),
+            configuration_keys: Some(vec![FOLLOWED_SETTING.into()]),
+        };
+        let request = describe_configs::Request { resources: vec![resource], ..Default::default() };
+        let answer = self.brokers.call(self.leader(0)?, 4, &request).await?;
+        let result = answer.results.first().ok_or_else(incomplete)?;
+        check(result.error)?;
+        match result.configs.first().and_then(|config| config.value.as_deref()) {
+            Some("false") => Ok(()),
+            Some(_) => Err(Failure::permanent(
+                "`quorate topic follow` copies its partitions one by one, so a query could see a part of a \
+                 transaction. Query the source until the topic is switched",
+            )),
+            None => Err(Failure::permanent(
+                "the cluster is below level 8, so a query could see a part of a transaction. Finish its upgrade",
+            )),
+        }
     }
 
     async fn bounds(&self, timestamp: i64, isolation_level: i8) -> Result<BTreeMap<i32, i64>, Failure> {

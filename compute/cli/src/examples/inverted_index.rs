@@ -6,7 +6,7 @@
 use quorate_dataset::{Context, Dataset, Text};
 
 pub fn inverted_index(cx: &Context, files: &str) -> Dataset<(Text, Vec<Text>)> {
-    cx.named_text_file(files)
+    cx.named_text_splits(files)
         .emit(|(path, line), out| {
             for word in line.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()) {
                 out((Text::from(word.to_lowercase()), path.clone()));

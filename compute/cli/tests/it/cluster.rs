@@ -92,9 +92,9 @@ pub struct Cluster {
     /// The environment variables for all processes that start from now on.
     pub variables: Vec<(&'static str, String)>,
     pub s3_port: u16,
-    kafka_port: u16,
+    pub kafka_port: u16,
     url: String,
-    _store: Process,
+    store: Process,
     folder: TempDir,
 }
 
@@ -126,7 +126,22 @@ impl Cluster {
         let ([port, s3_port, kafka_port], store) = start_store(folder.path());
         let url = format!("http://127.0.0.1:{port}");
         let (schedulers, executors, variables) = (vec![], vec![], vec![]);
-        Cluster { program, schedulers, executors, variables, url, s3_port, kafka_port, _store: store, folder }
+        Cluster { program, schedulers, executors, variables, url, s3_port, kafka_port, store, folder }
+    }
+
+    /// Ends all processes, and starts an empty store with the same flags.
+    pub fn replace_store(&mut self) {
+        self.schedulers.clear();
+        self.executors.clear();
+        self.store.kill();
+        fs::remove_dir_all(self.folder.path().join("store")).unwrap();
+        let ports = [self.url.rsplit_once(':').unwrap().1.parse().unwrap(), self.s3_port, self.kafka_port];
+        let mut store = None;
+        wait_until("the ports are free", || {
+            store = start_store_at(self.folder.path(), ports);
+            store.is_some()
+        });
+        self.store = store.unwrap();
     }
 
     /// Returns the store's URL.
@@ -242,28 +257,27 @@ impl Drop for Cluster {
 fn start_store(folder: &Path) -> ([u16; 3], Process) {
     for _ in 0..20 {
         let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [port, s3_port, kafka_port] = listeners.map(|listener| listener.local_addr().unwrap().port());
-        let mut store = Command::new(&*STORE);
-        store.args(["dev", "--nodes", "1", "--client-port", &port.to_string()]);
-        store.args([
-            "--s3-port",
-            &s3_port.to_string(),
-            "--kafka-port",
-            &kafka_port.to_string(),
-            "--data-dir",
-        ]);
-        let mut store = start(store.arg(folder.join("store")), folder, "store");
-        let (mut is_ready, mut has_ended) = (false, false);
-        wait_until("the store is ready, or has ended", || {
-            is_ready = says(folder, "store", "Ctrl-C");
-            has_ended = store.0.try_wait().unwrap().is_some();
-            is_ready || has_ended
-        });
-        if is_ready && !has_ended {
-            return ([port, s3_port, kafka_port], store);
+        let ports = listeners.map(|listener| listener.local_addr().unwrap().port());
+        if let Some(store) = start_store_at(folder, ports) {
+            return (ports, store);
         }
     }
     panic!("the store does not start: {}", fs::read_to_string(folder.join("store.log")).unwrap());
+}
+
+fn start_store_at(folder: &Path, ports: [u16; 3]) -> Option<Process> {
+    let [port, s3_port, kafka_port] = ports.map(|port| port.to_string());
+    let mut store = Command::new(&*STORE);
+    store.args(["dev", "--nodes", "1", "--client-port", &port]);
+    store.args(["--s3-port", &s3_port, "--kafka-port", &kafka_port, "--data-dir"]);
+    let mut store = start(store.arg(folder.join("store")), folder, "store");
+    let (mut is_ready, mut has_ended) = (false, false);
+    wait_until("the store is ready, or has ended", || {
+        is_ready = says(folder, "store", "Ctrl-C");
+        has_ended = store.0.try_wait().unwrap().is_some();
+        is_ready || has_ended
+    });
+    (is_ready && !has_ended).then_some(store)
 }
 
 fn start(command: &mut Command, logs: &Path, name: &str) -> Process {

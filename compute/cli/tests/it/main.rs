@@ -32,5 +32,6 @@ mod sorting;
 mod streaming;
 mod tables;
 mod temporary;
+mod topics;
 mod totals;
 mod values;

@@ -105,13 +105,6 @@ fn records_of_every_dialect() {
     assert_finds(&[("a.csv", spark)], "a.csv", "SELECT text FROM t", &["she said \"yes\", twice", "plain"]);
     let indented = "[\n  {\n    \"id\": 1\n  },\n  {\n    \"id\": 2\n  }\n]";
     assert_finds(&[("a.json", indented)], "a.json", "SELECT id FROM t", &["1", "2"]);
-    let no_header = "1,Ada,2026-01-05\n2,Bob,2026-01-06\n3,Eve,2026-01-07\n";
-    assert_finds(
-        &[("a.csv", no_header)],
-        "a.csv",
-        "SELECT count(*), max(column_3) FROM t",
-        &["3\t2026-01-07"],
-    );
     // Enough rows that files are split, with some split points inside quotes.
     let text: String = (0..60_000).map(|id| format!("{id},\"a\n{id},b\"\n")).collect();
     assert_finds(

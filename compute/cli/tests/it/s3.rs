@@ -388,7 +388,7 @@ fn a_job_does_not_read_two_versions_of_an_object() {
     bucket.put("in", "old\n".repeat(1000));
     let gate = Gate::new();
     let mut job = cluster.command(&["mapreduce", "--cluster", "--input", "s3://data/in", "--reduce", "cat"]);
-    job.args(["--partitions", "2", "--output", "s3://data/out", "--map", &gate.command(0)]);
+    job.args(["--split-files", "--partitions", "2", "--output", "s3://data/out", "--map", &gate.command(0)]);
     let client = job.stderr(Stdio::piped()).spawn().unwrap();
     // The executor runs one task at a time.
     wait_until("the first task has read its half", || gate.has(1, 0));

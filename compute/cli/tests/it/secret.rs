@@ -89,6 +89,36 @@ fn only_who_has_the_secret_submits_a_job() {
     assert_eq!(files.read("runs"), "\n");
 }
 
+#[test]
+fn a_job_does_not_run_in_another_store_with_the_same_cluster_id() {
+    const KEY: &str = "/compute/jobs/sql-1";
+    let mut cluster = Cluster::without_processes(env!("CARGO_BIN_EXE_quorate-compute").into());
+    let stored = |cluster: &Cluster| {
+        let answer: Value =
+            serde_json::from_str(&cluster.store(&["get", KEY, "--write-out", "json"])).unwrap();
+        (answer["header"]["cluster_id"].clone(), answer["kvs"].clone())
+    };
+    let files = files();
+    let mut command = cluster.command(&["sql", "SELECT 1", "--cluster", "--output", &path(&files, "out")]);
+    let client = Process(command.stderr(Stdio::null()).spawn().unwrap());
+    wait_until("the job is signed", || cluster.store(&["get", KEY]).contains("signature"));
+    drop(client);
+    let original = stored(&cluster);
+    let value = cluster.store(&["get", KEY, "--print-value-only"]);
+
+    cluster.replace_store();
+    for _ in 0..2 {
+        cluster.store(&["put", KEY, value.trim_end()]);
+    }
+    assert_eq!(stored(&cluster), original);
+    cluster.add_scheduler();
+    cluster.add_executor(&[]);
+    let has_ended = |jobs: String| jobs.contains("done") || jobs.contains("failed");
+    wait_until("the job has ended", || has_ended(cluster.printed(&["jobs"])));
+    let jobs = cluster.printed(&["jobs"]);
+    assert!(jobs.contains("only jobs of clients that have its secret"), "{jobs}");
+}
+
 /// Without the secret, asks the scheduler for work and an executor for a shuffle file. Returns both answers.
 fn ask_as_stranger(cluster: &Cluster) -> [String; 2] {
     let address = cluster.store(&["get", "--prefix", "/compute/scheduler", "--print-value-only"]);

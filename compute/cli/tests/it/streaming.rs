@@ -34,16 +34,21 @@ fn a_map_command_starts_for_each_file() {
     // A map command need not read all its input; the command for the next file starts regardless.
     let map = r#"read first; echo "$mapreduce_map_input_file	$first""#;
     let arguments = ["mapreduce", "--input", &below(&folder, ""), "--map", map, "--reduce", "cat"];
-    let expected =
-        [("a", 1), ("c", 3), ("d", 4)].map(|(name, first)| format!("{}\t{first}", below(&folder, name)));
-    let found = printed(&arguments);
-    let found: Vec<&str> = sorted(&found).into_iter().filter(|line| !line.ends_with('x')).collect();
-    assert_eq!(found, expected);
+    let expected = ["a\t1", "b\tx", "c\t3", "d\t4"].map(|line| below(&folder, line));
+    assert_eq!(sorted(&printed(&arguments)), expected);
     // The map command fails for the second file, `b`.
     let map = r#"cat >/dev/null; case $mapreduce_map_input_file in */b) exit 3; esac"#;
     let output = compute(&["mapreduce", "--input", &below(&folder, ""), "--map", map, "--reduce", "cat"]);
     let error = text(output.stderr);
     assert!(error.contains("ended with exit code 3; the last record it was given: \"x\""), "{error}");
+}
+
+#[test]
+fn a_file_is_split_only_on_request() {
+    let folder = folder(&[("a", b"1\n2\n3\n4\n5\n6\n" as &[u8])]);
+    let job = ["mapreduce", "--input", &below(&folder, "a"), "--map", "head -n 1", "--reduce", "cat"];
+    assert_eq!(printed(&job), "1\n");
+    assert_eq!(sorted(&printed(&[&job[..], &["--split-files"]].concat())), ["1", "3", "5"]);
 }
 
 /// A command that prints a task's environment variables, except those that depend on where the task runs.

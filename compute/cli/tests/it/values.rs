@@ -175,14 +175,18 @@ fn a_doubtful_header_needs_an_option() {
     let shell = Shell::new(&[
         ("years.csv", "item,2026\na,5\n"),
         ("pandas.csv", ",0\n0,1.5\n"),
+        ("sizes.csv", "item,5,10\na,4,6\n"),
+        ("counted.csv", "1,2,3\n4,5,6\n"),
         ("words.tsv", "Ada\tYork\nBob\tBath\n"),
         ("words.csv", "Ada,York\nBob,Bath\nCy,York\n"),
         ("two.csv", "a,b\n1,2\n3,4\n\nc,d,e\n5,6,7\n8,9,10\n11,12,13\n"),
     ]);
-    for (file, rows) in [("years.csv", 1), ("pandas.csv", 1), ("words.tsv", 1), ("words.csv", 2)] {
+    for file in ["years.csv", "pandas.csv", "sizes.csv", "counted.csv", "words.tsv", "words.csv"] {
+        let rows = shell.read(file).lines().count();
         let count = "SELECT count(*) AS n FROM t";
         shell.refused(file, count, "may be a row or the header. The option header");
-        assert_eq!(shell.answer(&format!("{file} header=yes"), count), format!("n\n{rows}\n"));
+        assert_eq!(shell.answer(&format!("{file} header=yes"), count), format!("n\n{}\n", rows - 1));
+        assert_eq!(shell.answer(&format!("{file} header=no"), count), format!("n\n{rows}\n"));
     }
     shell.refused("two.csv", ALL, "line 5: there are 3 fields instead of 2");
     let declared = |columns: &str| {
@@ -403,15 +407,14 @@ fn declared_columns_change_no_value() {
         "a.csv, line 2: \"1.255\" is not of type decimal(4, 2)",
     );
     assert_eq!(shell.answer("", &ask("id INT, price REAL", "a.csv")), "id,price\n7,1.255\n");
+    shell.refused("", &ask("id INT, day VARCHAR", "bare.csv"), "line 1 may be a row or the header");
+    let bare = |columns: &str| ask(columns, "bare.csv").replace(';', " OPTIONS ('header' 'no');");
     shell.refused(
         "",
-        &ask("id INT, day DATE", "bare.csv"),
+        &bare("id INT, day DATE"),
         "bare.csv, line 1: \"2026-01-05 10:00\" is not of type date",
     );
-    assert_eq!(
-        shell.answer("", &ask("id INT, day VARCHAR", "bare.csv")),
-        "id,day\n1,2026-01-05 10:00\n2,2026-01-06\n"
-    );
+    assert_eq!(shell.answer("", &bare("id INT, day VARCHAR")), "id,day\n1,2026-01-05 10:00\n2,2026-01-06\n");
 }
 
 #[test]

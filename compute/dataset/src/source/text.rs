@@ -3,7 +3,7 @@
 //! The leaf of the query plan is a table of *splits*. Each split is a file and a range of bytes in it. Both
 //! DataFusion and Ballista can divide such a table among tasks. The files, taken together, are cut into parts
 //! of equal size, one for each partition; the lines keep their order. A line belongs to the split in which it
-//! begins. A file that is compressed or not in UTF-8 is not cut.
+//! begins. A file that must stay whole, is compressed, or is not in UTF-8, goes where its middle is.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -30,28 +30,29 @@ use crate::source::inputs::{Inputs, blocking};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Halt, Step, beginning, with_record};
 
-/// A part of a file: the file's path and version, and a byte range. The split consists of the lines that
-/// begin in that range.
+/// The path and the version of a file, and the range of bytes in which the split's lines begin.
 type Split = (String, String, u64, u64);
 
-/// The end offset of a split that extends to the end of its file. It is used for a file that is compressed or
-/// not in UTF-8, because the decoded length of such a file is unknown.
+/// The end offset of a file that is compressed or not in UTF-8, because its decoded length is unknown.
 const UNKNOWN: u64 = u64::MAX;
 
-pub struct TextFiles(pub String);
+pub struct TextFiles {
+    pub pattern: String,
+    pub may_split: bool,
+}
 
 impl Source for TextFiles {
     fn describe(&self) -> String {
-        self.0.clone()
+        self.pattern.clone()
     }
 
     fn plan(&self, context: Arc<TaskContext>) -> BoxFuture<'_, Result<Plan>> {
         async move {
-            let (inputs, pattern) = (Inputs::of(&context), self.0.clone());
+            let (inputs, pattern) = (Inputs::of(&context), self.pattern.clone());
             let files = blocking(move || find::text(&inputs, &pattern)).await?;
             Inputs::of(&context).warnings.add_left_out(&files.left_out);
-            let partitions = splits(&files.paths, context.session_config().target_partitions())?;
-            let partitions = partitions.into_iter().map(|splits| Batches::new(splits.into_iter()).collect());
+            let parts = splits(&files.paths, context.session_config().target_partitions(), self.may_split)?;
+            let partitions = parts.into_iter().map(|splits| Batches::new(splits.into_iter()).collect());
             let partitions = partitions.collect::<Result<Vec<Vec<RecordBatch>>>>()?;
             let source = MemorySourceConfig::try_new(&partitions, Split::schema(), None)?;
             Ok(DataSourceExec::from_data_source(source) as Plan)
@@ -60,7 +61,7 @@ impl Source for TextFiles {
     }
 }
 
-fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
+fn splits(paths: &[PathBuf], partitions: usize, may_split: bool) -> Result<Vec<Vec<Split>>> {
     let files = concurrently(paths, |path| {
         let failed = |error: &dyn std::fmt::Display| unreadable(format!("{}: {error}", path.display()));
         let (bytes, version) = size_and_version(path).map_err(|error| failed(&error))?;
@@ -73,15 +74,13 @@ fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
     let mut splits = vec![vec![]; partitions];
     let mut before = 0;
     for (name, version, bytes, is_plain) in files {
+        let is_cut = is_plain && may_split;
         let mut from = 0;
         while from < bytes {
-            let partition = (before + from) / per_partition;
-            if !is_plain {
-                splits[partition as usize].push((name.clone(), version.clone(), 0, UNKNOWN));
-                break;
-            }
-            let to = ((partition + 1) * per_partition - before).min(bytes);
-            splits[partition as usize].push((name.clone(), version.clone(), from, to));
+            let partition = (before + if is_cut { from } else { (bytes - 1) / 2 }) / per_partition;
+            let to = if is_cut { ((partition + 1) * per_partition - before).min(bytes) } else { bytes };
+            let end = if is_plain { to } else { UNKNOWN };
+            splits[partition as usize].push((name.clone(), version.clone(), from, end));
             from = to;
         }
         before += bytes;
@@ -112,8 +111,7 @@ pub fn read(step: Step, task: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(
     Ok(())
 }
 
-/// Calls `each` with the offset and the content of every line in `block`. Lines end with `\n` or `\r\n`, but
-/// the last line may have no line ending.
+/// Calls `each` with the offset and the content of every line, without its `\n` or `\r\n`.
 fn for_each_line(block: &[u8], mut each: impl FnMut(usize, &[u8]) -> Flow) -> Flow {
     let mut from = 0;
     while from < block.len() {
@@ -138,8 +136,7 @@ struct Lines {
     to: u64,
     /// The block of lines that was returned last, if it was longer than the read buffer.
     long: Vec<u8>,
-    /// The length of the last block of lines, if that block came from the read buffer. The method `next`
-    /// begins by consuming this many bytes.
+    /// The length of the last block of lines, if it came from the read buffer. `next` first consumes it.
     used: usize,
 }
 

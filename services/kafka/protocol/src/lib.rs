@@ -40,4 +40,4 @@ pub mod wire;
 pub use code::{Code, Refusal};
 pub use connection::{MAX_REQUEST_BYTES, Peer};
 pub use rights::{Right, Users};
-pub use service::{CallCounts, Options, Service};
+pub use service::{CallCounts, FOLLOWED_SETTING, Options, Service, is_quorate};

@@ -14,6 +14,18 @@ use crate::patterns::Matches;
 use crate::rights::Users;
 use crate::verifiers::Verifiers;
 
+/// A read-only setting that says whether a topic follows another cluster. It is listed only if a request
+/// names it, so tools that copy settings do not see it. Readers that keep transactions whole depend on it.
+pub const FOLLOWED_SETTING: &str = "quorate.followed";
+
+const CLUSTER_ID_PREFIX: [u8; 8] = *b"quorate\0";
+
+/// Returns true if the cluster with this id is a Quorate.
+pub fn is_quorate(cluster_id: &str) -> bool {
+    let bytes = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(cluster_id);
+    bytes.is_ok_and(|bytes| bytes.starts_with(&CLUSTER_ID_PREFIX))
+}
+
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The advertised address of each listener of this member.
@@ -96,7 +108,7 @@ impl Service {
 
     /// Returns the cluster's id in the form that Kafka's tools expect: 16 bytes in Base64.
     pub(crate) fn cluster_id(&self) -> String {
-        let bytes = [*b"quorate\0", self.options.cluster_id.to_be_bytes()].concat();
+        let bytes = [CLUSTER_ID_PREFIX, self.options.cluster_id.to_be_bytes()].concat();
         base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes)
     }
 

@@ -16,6 +16,7 @@ use crate::code::{Code, Refusal, report};
 use crate::messages::describe_configs::{ResponseConfig, ResponseResult, ResponseSynonym};
 use crate::messages::{alter_configs, describe_configs, incremental_alter_configs};
 use crate::rights::Right;
+use crate::service::FOLLOWED_SETTING;
 use diagnostics::{BROKER_LOGGER, CLIENT_METRICS};
 use groups::GROUP;
 
@@ -30,6 +31,9 @@ const DEFAULT: i8 = 5;
 
 /// The memory that the description of one topic takes until it is encoded.
 const DESCRIPTION_BYTES: usize = 16 << 10;
+
+/// Below this level some members may not tag transactions with keys, so [`FOLLOWED_SETTING`] is missing.
+const FOLLOWED_SETTING_LEVEL: u32 = 8;
 
 const UNCHANGEABLE: &str = "this resource has no settings to change: those of brokers need --entity-default";
 
@@ -83,6 +87,9 @@ impl Call<'_> {
         for asked in &request.resources {
             let mut configs = match (&lease, asked.resource_type) {
                 (Err(exhausted), _) => Err(Refusal::new(Code::REQUEST_TIMED_OUT, exhausted.to_string())),
+                (_, TOPIC) if self.has_followed_setting(asked) => {
+                    with_followed(&known, &asked.resource_name, replicas)
+                }
                 (_, TOPIC) => topic_configs(&known, &asked.resource_name, replicas),
                 (_, GROUP) => self.group_configs(&known.catalog.settings, &asked.resource_name).await,
                 (_, BROKER) if self.rights.is_known() => match &limits {
@@ -110,6 +117,11 @@ impl Call<'_> {
             });
         }
         describe_configs::Response { results, throttle_ms: 0 }
+    }
+
+    fn has_followed_setting(&self, asked: &describe_configs::RequestResource) -> bool {
+        asked.configuration_keys.iter().flatten().any(|key| key == FOLLOWED_SETTING)
+            && self.service.streams.volumes().host().level() >= FOLLOWED_SETTING_LEVEL
     }
 
     /// Applies the edits of each resource, unless `is_dry`. If `is_replacing`, all other settings are reset.
@@ -215,6 +227,25 @@ fn topic_configs(known: &Topics<'_>, name: &str, replicas: u32) -> Result<Vec<Re
         }
     };
     Ok(settings::ALL.iter().map(config).collect())
+}
+
+/// Returns a topic's settings and [`FOLLOWED_SETTING`].
+fn with_followed(known: &Topics<'_>, name: &str, replicas: u32) -> Result<Vec<ResponseConfig>, Refusal> {
+    let mut configs = topic_configs(known, name, replicas)?;
+    // An old catalog could have an earlier topic of this name.
+    if !known.is_confirmed {
+        return Err(Code::NOT_LEADER_OR_FOLLOWER.into());
+    }
+    let topic = known.topic(Key::Name(name), Right::Describe)?;
+    configs.push(ResponseConfig {
+        name: FOLLOWED_SETTING.into(),
+        value: Some(known.catalog.is_followed(topic.id).to_string()),
+        read_only: true,
+        config_source: DEFAULT,
+        config_type: type_of(Values::Boolean),
+        ..ResponseConfig::default()
+    });
+    Ok(configs)
 }
 
 fn edit_of(operation: i8, value: Option<&str>) -> Result<Edit, Refusal> {
