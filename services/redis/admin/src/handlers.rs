@@ -129,7 +129,11 @@ impl pb::caches_server::Caches for CachesAdmin {
             ));
         }
         let creation = caches::creation(caller.cluster(), &request.name, spec).await?;
-        Ok(Response::new(pb::CacheCreateResponse { cache: change(&caller, &request.name, creation).await? }))
+        let cache = change(&caller, &request.name, creation).await?;
+        if let Some(cache) = &cache {
+            caches::service(caller.cluster())?.announce_creation(cache.id).await;
+        }
+        Ok(Response::new(pb::CacheCreateResponse { cache }))
     }
 
     async fn cache_list(
@@ -197,6 +201,9 @@ impl pb::caches_server::Caches for CachesAdmin {
         let cache = change(&caller, name, alteration).await.map_err(explain)?;
         if needs_users {
             reconcile(caller.cluster(), entry.id, name).await?;
+        }
+        if !before.is_complete && spec.options.shards > 0 && !spec.options.is_proxy {
+            caches::service(caller.cluster())?.await_common_map(entry.id).await;
         }
         Ok(Response::new(pb::CacheSetResponse { cache }))
     }

@@ -16,10 +16,9 @@ use crate::topology::{Node, Topology};
 const MAX_QUOTED_BYTES: usize = 128;
 
 /// The subcommands that are served, with their arguments.
-const USAGE: [&str; 15] = [
+const USAGE: [&str; 14] = [
     "COUNT-FAILURE-REPORTS <node-id>",
     "COUNTKEYSINSLOT <slot>",
-    "FORGET-MAPS",
     "GETKEYSINSLOT <slot> <count>",
     "HELP",
     "INFO",

@@ -18,7 +18,7 @@
 //!    they move to another lane only together, while none of them is in a call.
 //! 3. A part that may write is sent again only if it has certainly had no effect.
 //! 4. The topology only routes. A shard declines what it does not serve, so an old topology costs only time.
-//! 5. A request about all keys of a node is refused if the client's map may be outdated.
+//! 5. A node answers for a part of the keys only if the client can have no other map than the node's.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -31,12 +31,12 @@ mod info;
 mod lane;
 mod merge;
 mod output;
-mod readers;
+mod published;
 mod round;
 mod router;
 mod rules;
 mod topology;
 
-pub use readers::{MapId, Readers, Reading};
+pub use published::{MapId, Published};
 pub use router::{Host, Router, Status};
 pub use topology::{Layout, Node, Shard, ShardId, Topology};

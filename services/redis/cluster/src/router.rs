@@ -23,10 +23,10 @@ use quorate_resp::Framer;
 use crate::frames::error;
 use crate::lane::Lane;
 use crate::output::Output;
-use crate::readers::{MapId, Readers, Tick};
+use crate::published::MapId;
 use crate::round::{Finish, Round, Shape};
 use crate::topology::{ShardId, Topology};
-use maps::MapEvent;
+use maps::MapCheck;
 
 /// Reading, planning and calling each pause while this much waits for the next stage.
 const PAUSE_BYTES: usize = 1 << 20;
@@ -56,17 +56,13 @@ pub trait Host {
     /// [`Router::on_shared`].
     fn share(&mut self);
 
-    /// Calls `visit` with the maps that programs have read at any member, if the host keeps them.
-    fn visit_readers(&mut self, _visit: &mut dyn FnMut(&mut Readers)) {}
+    /// Notes that a client is about to see this map, or a part of it.
+    fn record_map(&mut self, _map: MapId) {}
 
-    /// Calls [`Readers::record`] at all members.
-    fn record_map(&mut self, program: u64, map: MapId) {
-        self.visit_readers(&mut |readers| readers.record(program, map));
-    }
-
-    /// Calls [`Readers::forget`] at all members.
-    fn forget_maps(&mut self, program: u64, current: MapId) {
-        self.visit_readers(&mut |readers| readers.forget(program, current));
+    /// Returns whether all members [confirm](crate::Published::can_confirm) this map now. After `Pending`,
+    /// the outcome goes to [`Router::on_map_checked`].
+    fn confirm_map(&mut self, _map: MapId) -> Poll<bool> {
+        Poll::Ready(false)
     }
 }
 
@@ -152,9 +148,9 @@ pub struct Router {
     caching: Option<Bytes>,
     /// The shard of the last `SCAN`, and when that was planned.
     scanned: Option<(ShardId, u64)>,
-    /// When the client was last [told](Readers) the map, or to read it.
-    told_at: Option<Tick>,
-    map_event: Option<MapEvent>,
+    /// This poll has planned a reply that shows the map.
+    shows_map: bool,
+    map_check: MapCheck,
     pops: Pops,
     muting: Muting,
     retry: Option<Retry>,
@@ -202,8 +198,8 @@ impl Router {
             watch: None,
             caching: None,
             scanned: None,
-            told_at: None,
-            map_event: None,
+            shows_map: false,
+            map_check: MapCheck::NotBegun,
             pops: Pops::default(),
             muting: Muting::default(),
             retry: None,
@@ -304,6 +300,7 @@ impl Router {
             && self.round.jobs.is_empty()
             && self.retry.is_none()
             && self.unshared.is_none()
+            && !self.awaits_map_check()
     }
 
     /// Returns true if requests wait for their answers, and all of them, sent or buffered, only read.
@@ -344,7 +341,9 @@ impl Router {
             host.share();
         }
         self.plan(host);
-        self.report_map(host);
+        if core::mem::take(&mut self.shows_map) {
+            host.record_map(self.topology.map);
+        }
         self.is_closing |= self.has_input_ended && (self.round.can_block || self.is_idle());
         let mut is_busy = false;
         let mut until_ms = self.retry.as_ref().map(|it| it.at_ms).filter(|at_ms| *at_ms > now_ms);

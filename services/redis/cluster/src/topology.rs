@@ -7,17 +7,12 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::cmp::Reverse;
 use core::ops::RangeInclusive;
 
-use crate::readers::{MapId, PATCHED};
+use crate::published::MapId;
 
 /// How long a request waits for a shard. Once a shard has had no leader for so long, requests fail at once.
 pub(crate) const TIMEOUT_MS: u64 = 7_000;
-
-/// For how long a node still scans a shard that it has led. A client learns of the new leader only from a
-/// request with a key, and would meanwhile scan that shard nowhere.
-const FORMER_LEADER_MS: u64 = 60_000;
 
 /// The id of a shard's group.
 pub type ShardId = u32;
@@ -66,12 +61,14 @@ pub struct Layout {
     pub migrating: Option<RangeInclusive<u16>>,
     /// In the same order on all members.
     pub nodes: Vec<Node>,
+    /// The cluster has never had another member.
+    pub is_alone: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Topology {
     pub layout: Layout,
-    pub(crate) map: MapId,
+    pub map: MapId,
     /// The node at which each shard is listed.
     owners: BTreeMap<ShardId, u64>,
     /// The master of each node that is listed as a replica.
@@ -79,8 +76,6 @@ pub struct Topology {
     /// For each range, the other node that leads its shard, as an index into the nodes.
     redirects: Vec<Option<usize>>,
     leaderless_since_ms: BTreeMap<ShardId, u64>,
-    /// When this member last ceased to lead a shard.
-    led_until_ms: BTreeMap<ShardId, u64>,
 }
 
 impl Topology {
@@ -94,7 +89,6 @@ impl Topology {
         let mut owners = BTreeMap::new();
         let mut leaders = BTreeMap::new();
         let mut leaderless_since_ms = BTreeMap::new();
-        let mut led_until_ms = BTreeMap::new();
         for shard in &layout.shards {
             let holder = shard.leader.iter().chain(&shard.replicas).find_map(|member| index(*member));
             owners.insert(shard.id, layout.nodes.get(holder.unwrap_or(0)).map_or(own, |node| node.member));
@@ -103,29 +97,28 @@ impl Topology {
                 let since_ms = previous.and_then(|it| it.leaderless_since_ms.get(&shard.id).copied());
                 leaderless_since_ms.insert(shard.id, since_ms.unwrap_or(now_ms));
             }
-            if let Some(previous) = previous.filter(|_| shard.leader != Some(own)) {
-                let has_ceased = previous.leader(shard.id) == Some(own);
-                let until_ms = has_ceased.then_some(now_ms).or(previous.led_until_ms.get(&shard.id).copied());
-                led_until_ms.extend(until_ms.map(|until_ms| (shard.id, until_ms)));
-            }
         }
         let redirects = layout.ranges.iter().map(|(_, shard)| leaders.get(shard).copied()).collect();
         let masters = choose_masters(&layout, &owners);
-        let topology =
-            Topology { layout, map: PATCHED, owners, masters, redirects, leaderless_since_ms, led_until_ms };
+        let topology = Topology { layout, map: 0, owners, masters, redirects, leaderless_since_ms };
         Topology { map: topology.identify_map(), ..topology }
     }
 
     fn identify_map(&self) -> MapId {
         let words = self.listed_ranges().into_iter().flat_map(|(range, at)| [u64::from(*range.end()), at]);
-        words.fold(u64::MAX, mix).max(PATCHED + 1)
+        words.chain(self.masters.iter().flat_map(|(replica, master)| [*replica, *master])).fold(u64::MAX, mix)
+    }
+
+    /// Returns true if no map of the cache has had more than one master.
+    pub(crate) fn has_always_one_master(&self) -> bool {
+        self.layout.is_alone || self.layout.ranges.len() == 1 && self.layout.version == 0
     }
 
     fn range_index(&self, slot: u16) -> usize {
         self.layout.ranges.partition_point(|(range, _)| *range.end() < slot)
     }
 
-    pub(crate) fn shard_of(&self, slot: u16) -> ShardId {
+    pub fn shard_of(&self, slot: u16) -> ShardId {
         self.layout.ranges.get(self.range_index(slot)).map_or(self.layout.first, |(_, shard)| *shard)
     }
 
@@ -142,16 +135,6 @@ impl Topology {
 
     pub(crate) fn leader(&self, shard: ShardId) -> Option<u64> {
         self.layout.shards.iter().find(|it| it.id == shard)?.leader
-    }
-
-    /// Returns the shards with slots that this member has ceased to lead, the most recent first. The number
-    /// says how many of them a new scan includes.
-    pub(crate) fn formerly_led(&self, now_ms: u64) -> (Vec<ShardId>, usize) {
-        let mut all =
-            Vec::from_iter(self.led_until_ms.iter().filter(|(shard, _)| self.slot_count(**shard) > 0));
-        all.sort_by_key(|(_, until_ms)| Reverse(**until_ms));
-        let recent = all.partition_point(|(_, until_ms)| now_ms < **until_ms + FORMER_LEADER_MS);
-        (all.into_iter().map(|(shard, _)| *shard).collect(), recent)
     }
 
     /// Returns the master of a replica, or else the node itself.

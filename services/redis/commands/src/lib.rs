@@ -59,7 +59,7 @@ pub use environment::{Environment, WaitingCalls};
 pub use interpreter::{
     Abort, Caller, FUNCTION_FLAGS, Function, Interpreter, Loaded, ScriptId, is_function_name,
 };
-pub use pops::{Pops, has_pop, is_irreversible, may_take};
+pub use pops::{Pops, Return, has_pop, is_irreversible, may_take};
 pub use quorate_data::database::Counters;
 pub use registry::{commands, has_only_reads, is_repeatable, keys_of, may_block, may_remove};
 pub use server::REDIS_VERSION;

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_resp::{Decimal, Frame, encode_request, parse_integer, split_request};
-use quorate_table::Db;
+use quorate_table::{Db, key_slot};
 
 use crate::args::{is, keyword};
 use crate::contract::Answer;
@@ -224,9 +224,8 @@ impl Pops {
         self.unwritten.len() * size_of::<Pop>() + self.key_bytes
     }
 
-    /// Returns the requests with which an operator undoes the pops. They must be executed in this order.
-    /// Each gets a unique id, so that it can be repeated.
-    pub fn into_returns(self, mut new_id: impl FnMut() -> u64) -> Vec<Bytes> {
+    /// Returns what undoes the pops, in the order in which it must be executed.
+    pub fn into_returns(self) -> Vec<Return> {
         let mut batches: BTreeMap<_, Vec<(usize, Words)>> = BTreeMap::new();
         for pop in self.unwritten.into_iter().rev() {
             let target = (pop.db, pop.inverse);
@@ -242,13 +241,13 @@ impl Pops {
                 None => batches.push((size, words)),
             }
         }
-        let mut requests = Vec::new();
+        let mut returns = Vec::new();
         for (((db, inverse), key), batches) in batches {
             for (_, words) in batches {
-                requests.push(encode_return(new_id(), db, inverse, &key, &words));
+                returns.push(Return { db, inverse, key: key.clone(), words });
             }
         }
-        requests
+        returns
     }
 }
 
@@ -259,20 +258,43 @@ fn breaks_pairing(args: &[&[u8]]) -> bool {
         || is(args[0], "client") && args.get(1).is_some_and(|word| is(word, "reply"))
 }
 
-fn encode_return(id: u64, db: Db, inverse: Inverse, key: &[u8], words: &[Vec<u8>]) -> Bytes {
-    let id = Decimal::new(id.cast_signed());
-    let db = Decimal::new(db.into());
-    let name = match inverse {
-        Inverse::PushLeft => "LPUSH",
-        Inverse::PushRight => "RPUSH",
-        Inverse::AddToSet => "SADD",
-        Inverse::AddToSortedSet => "ZADD",
-    };
-    let mut args = Vec::from([&b"TRANSFER"[..], &b"RETURN"[..], &id[..], &db[..], name.as_bytes(), key]);
-    // A member that has been added again keeps its newer score.
-    args.extend((inverse == Inverse::AddToSortedSet).then_some(&b"NX"[..]));
-    args.extend(words.iter().map(Vec::as_slice));
-    let mut request = Vec::new();
-    encode_request(&args, &mut request);
-    request.into()
+/// Elements that go back into one key.
+#[derive(Debug)]
+pub struct Return {
+    db: Db,
+    inverse: Inverse,
+    key: Vec<u8>,
+    words: Words,
+}
+
+impl Return {
+    pub fn slot(&self) -> u16 {
+        key_slot(&self.key)
+    }
+
+    /// Returns the memory that it takes.
+    pub fn size(&self) -> usize {
+        self.words.iter().chain([&self.key]).map(|word| size_of::<Vec<u8>>() + word.len()).sum()
+    }
+
+    /// Returns an operator's request, which can be repeated. The numbers of a chain count from 1, and each
+    /// may be sent only after the one before has been answered.
+    pub fn encode(&self, chain: u64, number: u64) -> Bytes {
+        let numbers = [chain.cast_signed(), number.cast_signed(), self.db.into()].map(Decimal::new);
+        let name = match self.inverse {
+            Inverse::PushLeft => "LPUSH",
+            Inverse::PushRight => "RPUSH",
+            Inverse::AddToSet => "SADD",
+            Inverse::AddToSortedSet => "ZADD",
+        };
+        let mut args = Vec::from([&b"TRANSFER"[..], &b"RETURN"[..]]);
+        args.extend(numbers.iter().map(|number| &number[..]));
+        args.extend([name.as_bytes(), &self.key[..]]);
+        // A member that has been added again keeps its newer score.
+        args.extend((self.inverse == Inverse::AddToSortedSet).then_some(&b"NX"[..]));
+        args.extend(self.words.iter().map(Vec::as_slice));
+        let mut request = Vec::new();
+        encode_request(&args, &mut request);
+        request.into()
+    }
 }

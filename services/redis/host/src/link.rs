@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 
 use crate::route::{Mail, Route, Target};
 use crate::shared::Shared;
-pub use message::{Message, ProgramMaps};
+pub use message::Message;
 use multiplex::Outbox;
 
 /// The value of `Address::link` for clients that are connected to this member itself.
@@ -140,16 +140,12 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future
             Message::Reset { group } => shared.route(group).broadcast(&Mail::Reset { group, member }),
             Message::UnmetSettings { group, text } => *shared.route(group).unmet_settings.lock() = text,
             Message::Stall { group, text } => *shared.route(group).stall.lock() = text,
-            Message::MapsRead { group, maps, is_new } => {
-                let route = shared.route(group);
-                let mut readers = route.readers.lock();
-                maps.iter().for_each(|it| match is_new {
-                    true => readers.record(it.program, it.map),
-                    false => readers.merge(it.program, it.reading()),
-                });
+            Message::Created { group, membership } => {
+                shared.route(group).published.lock().on_created(membership);
             }
-            Message::MapsForgotten { group, program, current } => {
-                shared.route(group).readers.lock().forget(program, current);
+            Message::CheckMap { group, check, map, membership } => {
+                let is_confirmed = shared.can_confirm_map(group, map, membership);
+                link.send(Message::MapChecked { check, is_confirmed });
             }
             Message::Health(health) => {
                 shared.health.lock().insert(member, health);
@@ -183,6 +179,10 @@ pub async fn serve(shared: Arc<Shared>, number: u64, tunnel: Tunnel) {
             shared.route(group).set_congested(number, is_congested);
             return Ok(());
         }
+        if let Message::MapChecked { check, is_confirmed } = message {
+            shared.on_map_checked(check, link.peer(), is_confirmed);
+            return Ok(());
+        }
         let Message::Request { group, client, attachment, request } = message else { return Err(UNEXPECTED) };
         let address = Address { link: number, client, attachment };
         let route = shared.route(group);
@@ -208,10 +208,6 @@ fn register(shared: &Shared, number: u64) -> Arc<Link> {
     let link = links.entry(number).or_default();
     link.send(Message::Health(shared.own_health()));
     for route in shared.all_routes() {
-        let maps = ProgramMaps::of(&route.readers.lock());
-        if !maps.is_empty() && shared.can_share_maps() {
-            link.send(Message::MapsRead { group: route.group, maps, is_new: false });
-        }
         if let round @ Some(_) = route.claimed_round(shared.cluster.member()) {
             link.send(Message::Claim { group: route.group, round });
             shared.warnings_of(&route).into_iter().flatten().for_each(|message| link.send(message));

@@ -1,7 +1,7 @@
 //! Gives back what a client has popped, if its connection ends before the replies have been written.
 //!
 //! A return is repeated until it succeeds or the cache is deleted. That includes one whose outcome is
-//! unknown, since its shard remembers the ids of the returns that it has executed.
+//! unknown, since a shard executes each number of a [chain](crate::chains) only once.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{ClientId, Pops};
+use quorate_commands::{ClientId, Pops, Return};
 use quorate_kv::levels;
 use quorate_node::groups::GroupId;
 
@@ -48,25 +48,31 @@ pub fn spawn<E: Endpoint + Send + 'static>(
         .await;
         let pops = take_pops(&mut session);
         drop(session);
-        let requests = pops.into_returns(|| shared.new_id());
+        let returns = pops.into_returns();
         let id = shared.new_id();
         let mailbox = first.join(id);
-        charge(&first, id, &requests);
-        for request in requests {
-            give_back(&mailbox, first.group, || {
+        charge(&first, id, &returns);
+        for next in returns {
+            let shard = shared.topology(&first).shard_of(next.slot());
+            let route = shared.routes.read().get(&shard).map_or_else(|| Arc::clone(&first), Arc::clone);
+            let attempt = |request: &[u8]| {
                 let mut proxy = Routed::for_returns(&shared, &first);
-                proxy.input().extend_from_slice(&request);
+                proxy.input().extend_from_slice(request);
                 collect_replies(proxy)
-            })
-            .await;
+            };
+            let send = |chain, number| {
+                let request = next.encode(chain, number);
+                give_back(&mailbox, first.group, move || attempt(&request))
+            };
+            route.chains.extend(shared.new_id(), send).await;
         }
         first.leave(id);
     });
 }
 
-/// Counts the requests as replies that must be kept, so that the leader refuses large removals at the limit.
-fn charge(route: &Route, id: ClientId, requests: &[Bytes]) {
-    let bytes = requests.iter().map(|request| request.len() as u64).sum();
+/// Counts the returns as replies that must be kept, so that the leader refuses large removals at the limit.
+fn charge(route: &Route, id: ClientId, returns: &[Return]) {
+    let bytes = returns.iter().map(|it| it.size() as u64).sum();
     let usage = Usage { bytes, output_bytes: bytes, has_removals: true, is_pinned: true, ..Usage::default() };
     route.charge(id, usage, monotonic_ms());
 }

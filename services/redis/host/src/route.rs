@@ -12,9 +12,10 @@ use parking_lot::Mutex;
 use quorate_cache::{Address, Request};
 use quorate_commands::{ClientId, Response, ShardRole};
 use quorate_node::groups::GroupId;
-use quorate_redis_cluster::{Readers, Topology};
+use quorate_redis_cluster::{Published, Topology};
 
 use crate::buffers::{Buffers, Usage};
+use crate::chains::Chains;
 use crate::holders::Holders;
 use crate::link::{LOCAL_LINK, Link, Message};
 use crate::mailbox::Mailbox;
@@ -80,6 +81,8 @@ pub enum Mail {
     },
     /// The outcome of copying the first shard's users, settings and code to the other shards.
     Shared(Result<(), String>),
+    /// Whether all members have confirmed the map.
+    MapChecked(bool),
     /// The group has been deleted, or the member stops.
     Deleted(GroupId),
     /// Answer the requests that have been read, and then close. Execute no more of them if the client has
@@ -109,8 +112,9 @@ pub struct Route {
     pub runner: Mutex<Option<Arc<Runner>>>,
     /// Only a first shard has one. It is locked before the tables of `Shared`, and before any `state`.
     pub topology: Mutex<Option<Arc<Topology>>>,
-    /// Only those of a first shard are used.
-    pub readers: Mutex<Readers>,
+    /// Only that of a first shard is used.
+    pub published: Mutex<Published>,
+    pub chains: Chains,
     /// The disk of one of the replicas is nearly full.
     pub is_disk_full: AtomicBool,
     /// This cache's part of the member's memory for buffers.
@@ -175,7 +179,8 @@ impl Route {
             shard_role: Mutex::default(),
             runner: Mutex::default(),
             topology: Mutex::default(),
-            readers: Mutex::default(),
+            published: Mutex::default(),
+            chains: Chains::default(),
             is_disk_full: false.into(),
             buffer_share: MIN_BUFFER_BYTES.into(),
             can_report_congestion: false.into(),

@@ -11,11 +11,10 @@ use bytes::{Bytes, BytesMut};
 use quorate_cache::Request;
 use quorate_commands::{Answer, ClientId, LocalCall, Origin};
 use quorate_node::groups::GroupId;
-use quorate_redis_cluster::{Host, MapId, Readers, Reading, Router, Status};
+use quorate_redis_cluster::{Host, MapId, Router, Status};
 
 use crate::buffers::{CHARGE_UNIT_BYTES, Usage};
 use crate::endpoint::Endpoint;
-use crate::link::{Message, ProgramMaps};
 use crate::mailbox::Mailbox;
 use crate::meter::{Meter, TOO_MANY_CONNECTIONS};
 use crate::route::{Claim, Mail, Route, Target};
@@ -82,23 +81,18 @@ impl Host for Paths {
         });
     }
 
-    fn visit_readers(&mut self, visit: &mut dyn FnMut(&mut Readers)) {
-        visit(&mut self.first.readers.lock());
+    fn record_map(&mut self, map: MapId) {
+        self.first.published.lock().record(map);
     }
 
-    fn record_map(&mut self, program: u64, map: MapId) {
-        if self.shared.can_share_maps() {
-            self.first.readers.lock().record(program, map);
-            let maps = vec![ProgramMaps::new(program, Reading { map, is_mixed: false })];
-            self.shared.broadcast(&Message::MapsRead { group: self.first.group, maps, is_new: true });
-        }
-    }
-
-    fn forget_maps(&mut self, program: u64, current: MapId) {
-        if self.shared.can_share_maps() {
-            self.first.readers.lock().forget(program, current);
-            self.shared.broadcast(&Message::MapsForgotten { group: self.first.group, program, current });
-        }
+    fn confirm_map(&mut self, map: MapId) -> Poll<bool> {
+        let shared = Arc::clone(&self.shared);
+        let mailbox = Arc::clone(&self.mailbox);
+        let cache = self.first.group;
+        self.shared.threads().get(self.first.home).spawn(async move {
+            mailbox.post(Mail::MapChecked(shared.confirm_map(cache, map).await));
+        });
+        Poll::Pending
     }
 }
 
@@ -198,6 +192,7 @@ impl Routed {
                     router.set_topology(topology);
                 }
                 Mail::Shared(outcome) => router.on_shared(outcome),
+                Mail::MapChecked(is_confirmed) => router.on_map_checked(is_confirmed),
                 Mail::Lost(member) => router.on_lost(member, now_ms),
                 Mail::Reset { group, member } => router.on_reset(group, member),
                 Mail::Drain => {

@@ -106,6 +106,16 @@ impl RedisService {
         resharding::prepare(&self.shared, cache).await.map_err(Unavailable)
     }
 
+    /// Tells the members that a cache is new, so that no client has a map of it. It must be locked still.
+    pub async fn announce_creation(&self, cache: GroupId) {
+        self.shared.announce_creation(cache).await;
+    }
+
+    /// Waits briefly until all members would show the same map of a new cache.
+    pub async fn await_common_map(&self, cache: GroupId) {
+        self.shared.await_common_map(cache).await;
+    }
+
     /// Like [`execute`](Self::execute), through a proxy over all shards of the cache whose first is `group`.
     ///
     /// # Errors

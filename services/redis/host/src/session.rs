@@ -194,7 +194,7 @@ impl Session {
                 Mail::Leader(leader) => self.leader = leader,
                 Mail::Lost(member) if connection.member() == Some(member) => connection.on_lost(now_ms),
                 Mail::Reset { member, .. } if connection.member() == Some(member) => connection.close(),
-                Mail::Lost(_) | Mail::Reset { .. } | Mail::Shared(_) => {}
+                Mail::Lost(_) | Mail::Reset { .. } | Mail::Shared(_) | Mail::MapChecked(_) => {}
                 // The client of a cache that has become sharded connects again, and then gets a router.
                 Mail::Topology { is_sharded } => self.has_input_ended |= is_sharded && self.meter.is_some(),
                 Mail::Drain => {

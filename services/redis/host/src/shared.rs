@@ -16,6 +16,7 @@ use quorate_node::groups::GroupId;
 use quorate_node::next_period;
 use quorate_node::workers::Worker;
 use ring::rand::{SystemRandom, generate};
+use tokio::sync::mpsc::UnboundedSender;
 
 use crate::health::Health;
 use crate::link::{self, Link, Message};
@@ -39,8 +40,8 @@ pub struct Shared {
     /// The connection budget of all caches. It is created only with the first port, since it takes file
     /// descriptors from the other services.
     pub connections: OnceLock<Arc<Connections>>,
-    /// Locked while the maps that programs have read are saved.
-    pub has_unsaved_readers: Mutex<bool>,
+    /// For each check of a map, where the members' ids go with their answers.
+    pub map_checks: Mutex<BTreeMap<u64, UnboundedSender<(u64, bool)>>>,
     /// Each task that serves a Redis client holds a clone, so that a stopping member can wait for them.
     pub serving: Arc<()>,
     /// Like `serving`, for the tasks that give back popped elements.
@@ -56,7 +57,7 @@ pub fn secret_number() -> u64 {
 
 impl Shared {
     pub fn new(cluster: &Arc<Cluster>) -> Arc<Shared> {
-        let shared = Arc::new(Shared {
+        Arc::new(Shared {
             cluster: Arc::clone(cluster),
             time: Arc::default(),
             routes: RwLock::default(),
@@ -64,14 +65,12 @@ impl Shared {
             proposed_bytes: 0.into(),
             health: Mutex::default(),
             connections: OnceLock::new(),
-            has_unsaved_readers: Mutex::default(),
+            map_checks: Mutex::default(),
             serving: Arc::default(),
             returning: Arc::default(),
             next_id: (1 + (secret_number() >> 12)).into(),
             threads: OnceLock::new(),
-        });
-        shared.load_readers();
-        shared
+        })
     }
 
     /// Returns a new id for a client or a link. Each process counts from a random one of 2^52 numbers, so
@@ -134,10 +133,6 @@ impl Shared {
         }
     }
 
-    pub fn can_share_maps(&self) -> bool {
-        self.cluster.node.level.get() >= levels::CACHE_MAP_READERS
-    }
-
     pub fn broadcast(&self, message: &Message) {
         self.links.read().values().for_each(|link| link.send(message.clone()));
     }
@@ -174,7 +169,6 @@ impl Shared {
                 }
                 shared.report(|health| health.is_disk_full = is_full);
                 shared.apply_disk_reports();
-                shared.save_readers();
             };
             _ = tokio::task::spawn_blocking(measure).await;
             next_period(DISK_INTERVAL).await;
@@ -183,7 +177,6 @@ impl Shared {
 
     pub fn stop(&self) {
         self.threads.get().inspect(|threads| threads.stop());
-        self.save_readers();
         let routes = std::mem::take(&mut *self.routes.write());
         routes.values().for_each(|route| route.close());
     }

@@ -60,6 +60,7 @@ impl Shared {
             first: cache,
             shards: groups.iter().map(|(_, entry)| shard(entry)).collect(),
             ranges: vec![(0..=SLOT_COUNT - 1, cache)],
+            is_alone: self.membership() == 1,
             ..Layout::default()
         };
         let Some((map, (_, first))) = directory.shard_map(cache).zip(groups.first()) else { return layout };

@@ -224,7 +224,7 @@ fn an_evicted_client_gives_back_the_job_that_was_on_its_way() {
     connection.on_response(1, Response::Answer(answer), 0);
     assert_detaches_and_closes(&mut connection);
     assert!(connection.output().is_empty());
-    let returns = connection.take_pops().into_returns(|| 7);
+    let returns = Vec::from_iter(connection.take_pops().into_returns().iter().map(|it| it.encode(7, 1)));
     assert!(matches!(&returns[..], [request] if request.ends_with(b"LPUSH\r\n$4\r\njobs\r\n$3\r\njob\r\n")));
 }
 

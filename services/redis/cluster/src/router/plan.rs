@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_commands::Command;
 use quorate_resp::split_request;
 
-use super::{Host, MAX_STRANGER_BYTES, MapEvent, PAUSE_BYTES, RESERVED, Router};
+use super::{Host, MAX_STRANGER_BYTES, MapCheck, PAUSE_BYTES, RESERVED, Router};
 use crate::frames::{self, OK, build, error};
 use crate::merge::Merge;
 use crate::round::{Finish, Shape};
@@ -29,7 +29,7 @@ impl Router {
         if !self.is_reconciled && (self.round.jobs.is_empty() || self.round.can_block) {
             self.reconcile();
         }
-        if !self.round.jobs.is_empty() || self.unshared.is_some() {
+        if !self.round.jobs.is_empty() || self.unshared.is_some() || self.awaits_map_check() {
             return;
         }
         self.round.began_ms = self.now_ms;
@@ -114,6 +114,7 @@ impl Router {
             return None;
         }
         self.is_probed = false;
+        self.map_check = MapCheck::NotBegun;
         self.muting.is_current = core::mem::take(&mut self.muting.skips_next) || self.muting.is_off;
         match command {
             Err(text) if is_queued => self.doom(error(text)),
@@ -169,7 +170,7 @@ impl Router {
         let is_replica_read = command.is_read() && self.identity.is_read_only();
         let suits_replica = is_replica_read || command.name == "ssubscribe";
         let is_served = suits_replica && node.member == self.topology.own_master()
-            || is_replica_read && self.has_just_scanned(slot);
+            || command.name != "ssubscribe" && self.has_just_scanned(slot);
         (!is_served).then(|| error(format!("MOVED {slot} {}:{}", node.host, node.port)))
     }
 
@@ -178,15 +179,12 @@ impl Router {
             if let Rule::Watch(_) = rule {
                 self.lose_watch();
             }
-            self.map_event.get_or_insert(MapEvent::Redirected);
+            self.shows_map = true;
             return self.reply(moved);
         }
-        let needs_all_masters = match &rule {
-            Rule::Several(Scope::Keys, merge) => *merge != Merge::Choice,
-            // The stamp of a cursor covers the rest of a scan.
-            rule => *rule == Rule::Scan && args[1] == b"0",
-        };
-        if needs_all_masters && !self.check_map(host, &request) {
+        if matches!(rule, Rule::Several(Scope::Keys, Merge::Concatenation | Merge::Sum))
+            && !self.admit_listing(host, &request)
+        {
             return;
         }
         let first = self.topology.layout.first;
@@ -217,7 +215,7 @@ impl Router {
             Rule::Shared => self.ask(first, request, Finish::Shared),
             Rule::Several(scope, merge) => self.fan_out(command, scope, merge, &request),
             Rule::Info => self.plan_info(command, &request),
-            Rule::Scan => self.plan_scan(args, request),
+            Rule::Scan => self.plan_scan(host, args, request),
             Rule::Identity => self.change_identity(command.name == "reset", request),
             Rule::Subscription => self.subscribe(&request),
             Rule::ShardSubscription(slot) => self.subscribe_at_shard(slot, request),
@@ -226,7 +224,7 @@ impl Router {
                 self.reply(OK);
                 self.is_closing = true;
             }
-            Rule::Local => self.answer_locally(host, command.name, args, request),
+            Rule::Local => self.answer_locally(command.name, args, request),
         }
     }
 
@@ -237,7 +235,7 @@ impl Router {
         }
     }
 
-    fn answer_locally(&mut self, host: &mut dyn Host, name: &str, args: &[&[u8]], request: Bytes) {
+    fn answer_locally(&mut self, name: &str, args: &[&[u8]], request: Bytes) {
         let is = |at: usize, word: &str| args[at].eq_ignore_ascii_case(word.as_bytes());
         match name {
             "cluster" | "asking" if self.is_proxy => return self.reply(error(NO_CLUSTER)),
@@ -249,13 +247,8 @@ impl Router {
                 self.add_job(Finish::Forward);
                 return self.add_slot_part(slot, Shape::Single, request);
             }
-            "cluster" if args.len() == 2 && is(1, "forget-maps") => {
-                host.forget_maps(self.identity.program(), self.topology.map);
-            }
             "cluster" => {
-                if args.len() == 2 && (is(1, "slots") || is(1, "shards") || is(1, "nodes")) {
-                    self.map_event = Some(MapEvent::Read);
-                }
+                self.shows_map |= args.len() == 2 && (is(1, "slots") || is(1, "shards") || is(1, "nodes"));
                 let reply = build(self.identity.is_resp3(), |reply| {
                     self.topology.describe(args[1], &args[2..], self.now_ms, reply);
                 });

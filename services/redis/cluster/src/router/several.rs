@@ -3,16 +3,17 @@
 //! A request about all keys names no slot, so a shard cannot tell that it was routed by an old topology. A
 //! *guard* therefore precedes and follows it, which the shard declines unless it has the expected slots.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
+use core::task::Poll;
 
 use bytes::Bytes;
 use quorate_commands::{Command, Unconfirmed};
 use quorate_resp::Decimal;
 use quorate_table::key_slot;
 
-use super::{CROSS_SLOT, Router};
+use super::{CROSS_SLOT, Host, Router};
 use crate::cursor::Cursor;
 use crate::frames::{self, error};
 use crate::merge::Merge;
@@ -87,25 +88,22 @@ impl Router {
         self.fan_out(command, Scope::Node, merge, request);
     }
 
-    /// Returns a client's cursor with the shard at which it is, or the text of the error. A scan keeps the
-    /// formerly led shards that it began with, however long it takes.
-    fn continue_scan(&self, word: &[u8]) -> Result<(Cursor, ShardId), &'static str> {
-        let (own, (former, recent)) = (self.shards_in(Scope::Keys), self.topology.formerly_led(self.now_ms));
-        // A cluster client may scan one node after another, and a shard may move between two other nodes.
-        let map = if self.is_proxy { 0 } else { self.topology.map };
-        let version = self.topology.layout.version.wrapping_add(map);
-        let parse = |count: usize| {
-            let shards = Vec::from_iter(BTreeSet::from_iter(own.iter().chain(&former[..count]).copied()));
-            Cursor::parse(word, &shards, version).map(|it| (it, shards[it.index]))
-        };
-        (recent + 1..=former.len()).fold(parse(recent), |parsed, count| parsed.or_else(|_| parse(count)))
-    }
-
-    pub(super) fn plan_scan(&mut self, args: &[&[u8]], request: Bytes) {
-        let (cursor, shard) = match self.continue_scan(args[1]) {
-            Ok(found) => found,
+    /// A scan covers the node's shards while its map is [confirmed](super::maps), and else begins again with
+    /// all shards.
+    pub(super) fn plan_scan(&mut self, host: &mut dyn Host, args: &[&[u8]], request: Bytes) {
+        let all = self.shards_in(Scope::AllKeys);
+        let own = self.shards_in(Scope::Keys);
+        let cursor = match Cursor::parse(args[1], &all, self.topology.layout.version) {
+            Ok(cursor) => cursor,
             Err(text) => return self.reply(error(text)),
         };
+        let mut partial = cursor.over_part(own.len()).filter(|_| own != all);
+        if partial.is_some() {
+            let Poll::Ready(is_confirmed) = self.check_map(host, &request) else { return };
+            partial = partial.filter(|_| is_confirmed);
+        }
+        let (cursor, shards) = partial.map_or((cursor.over_all(), all), |cursor| (cursor, own));
+        let shard = shards[cursor.index];
         let position = Decimal::new(cursor.position as i64);
         let mut words: Vec<&[u8]> = args.to_vec();
         words[1] = &position[..];
@@ -114,8 +112,8 @@ impl Router {
         self.scanned = Some((shard, self.now_ms));
     }
 
-    /// Returns true if the client may just have got a key of this slot from `SCAN`. Tools such as
-    /// `valkey-cli --bigkeys` read those keys at the same node after `READONLY`, and follow no redirection.
+    /// Returns true if the client may just have got a key of this slot from `SCAN`. Many programs use those
+    /// keys at the same node, and follow no redirection.
     pub(super) fn has_just_scanned(&self, slot: u16) -> bool {
         let shard = self.topology.shard_of(slot);
         self.scanned.is_some_and(|(scanned, at_ms)| scanned == shard && self.now_ms < at_ms + TIMEOUT_MS)

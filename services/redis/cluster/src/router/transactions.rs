@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_commands::Command;
 use quorate_resp::Reply;
 
-use super::{CROSS_SLOT, MapEvent, RESERVED, Router, Transaction, Watch};
+use super::{CROSS_SLOT, RESERVED, Router, Transaction, Watch};
 use crate::frames::{self, OK, build, error};
 use crate::lane::MULTI;
 use crate::round::{Finish, Shape};
@@ -58,7 +58,7 @@ impl Router {
         // A transaction that has begun here is completed here, even if its slot's leader has changed.
         let is_settled = self.transaction.as_ref().is_some_and(|it| it.slot == slot);
         if !is_settled && let Some(moved) = self.redirection(command, rule) {
-            self.map_event.get_or_insert(MapEvent::Redirected);
+            self.shows_map = true;
             return self.doom(moved);
         }
         if let Some(transaction) = self.transaction.as_mut().filter(|it| !it.is_doomed) {

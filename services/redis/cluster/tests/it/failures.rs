@@ -63,55 +63,6 @@ fn a_shard_without_slots_publishes_nothing() {
     world.check(1, "PUBLISH news x", "0");
 }
 
-/// A client scans the masters of a map that it has fetched before the change.
-#[test]
-fn a_node_still_scans_a_shard_that_it_has_just_ceased_to_lead() {
-    let mut world = World::new(false);
-    world.set_leader(1, Some(1));
-    world.check(1, "SET b 1; SET c 1", "OK; OK");
-    let scan = |world: &mut World| {
-        let (mut cursor, mut keys) = (0, String::new());
-        for _ in 0..10 {
-            let reply = world.ask(1, &format!("SCAN {cursor}")).replace(['[', ']'], "");
-            let mut words = reply.split_whitespace();
-            cursor = words.next().and_then(|it| it.parse::<u64>().ok()).expect(&reply);
-            keys.extend(words);
-            if cursor == 0 {
-                break;
-            }
-        }
-        keys
-    };
-    assert_eq!(scan(&mut world), "bc");
-    world.set_leader(1, None);
-    world.set_leader(1, Some(2));
-    // The minute ends during this scan.
-    world.now_ms += 59_999;
-    assert_eq!(scan(&mut world), "bc");
-    assert_eq!(scan(&mut world), "b");
-}
-
-#[test]
-fn keys_that_a_former_leader_has_scanned_can_be_read_there() {
-    let mut world = World::new(false);
-    world.set_leader(0, Some(2));
-    world.set_leader(1, Some(1));
-    world.check(1, "SET c 1", "OK");
-    world.set_leader(1, Some(3));
-    let mut cursor = "0".to_owned();
-    for _ in 0..10 {
-        let reply = world.ask(1, &format!("SCAN {cursor}"));
-        if reply.contains('c') {
-            break;
-        }
-        cursor = reply.chars().skip(1).take_while(char::is_ascii_digit).collect();
-    }
-    let moved = "MOVED 7365 fd00::3:6379";
-    world.check(1, "GET c; READONLY; GET c; DEL c", &format!("{moved}; OK; 1; {moved}"));
-    world.now_ms += 7_000;
-    world.check(1, "GET c", moved);
-}
-
 #[test]
 fn clients_log_in_without_the_first_shard() {
     let mut world = World::new(true);

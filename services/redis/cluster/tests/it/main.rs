@@ -1,6 +1,7 @@
 //! Routers over real engines.
 
 mod failures;
+mod maps;
 mod pops;
 mod protocol;
 mod proxy;

@@ -10,10 +10,11 @@ fn abandon(world: &mut World, client: usize) {
     world.stalled.clear();
     world.settle();
     assert!(world.closed.contains(&client) && world.routers[client].output().is_empty());
-    for request in world.routers[client].take_pops().into_returns(|| world.random.below(u64::MAX)) {
+    for next in world.routers[client].take_pops().into_returns() {
+        let request = next.encode(world.random.below(u64::MAX), 1);
         let mut args = Vec::new();
         split_request(&request, &mut args);
-        let shard = [b"b", b"c", b"a"].iter().position(|key| args[5] == *key).unwrap();
+        let shard = [b"b", b"c", b"a"].iter().position(|key| args[6] == *key).unwrap();
         assert!(world.operate(shard, &request).starts_with(b":"));
     }
 }

@@ -3,12 +3,13 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::task::Poll;
 
 use quorate_cache::Request;
 use quorate_commands::shard_steps::{ShardReply, ShardStep};
 use quorate_commands::{Conditions, Engine, Origin, Reason, Response, ShardRole, new_session};
 use quorate_protocol::Random;
-use quorate_redis_cluster::{Host, Layout, Node, Readers, Router, Shard, ShardId, Status, Topology};
+use quorate_redis_cluster::{Host, Layout, MapId, Node, Published, Router, Shard, ShardId, Status, Topology};
 use quorate_resp::{Frame, encode_request};
 use quorate_table::{SlotSet, Table};
 
@@ -17,6 +18,7 @@ const RANGES: [RangeInclusive<u16>; 3] = [0..=5460, 5461..=10922, 10923..=16383]
 
 const OPERATOR: u64 = 100;
 const CLIENTS: usize = 5;
+const MEMBERSHIP: u64 = 3;
 
 struct Replica {
     engine: Engine,
@@ -29,7 +31,9 @@ struct Network<'a> {
     client: usize,
     layout: &'a Layout,
     replicas: &'a mut [Replica],
-    readers: &'a mut Readers,
+    published: &'a mut Published,
+    /// The map that the client has asked to confirm.
+    checked: Option<MapId>,
 }
 
 impl Host for Network<'_> {
@@ -43,8 +47,13 @@ impl Host for Network<'_> {
 
     fn share(&mut self) {}
 
-    fn visit_readers(&mut self, visit: &mut dyn FnMut(&mut Readers)) {
-        visit(self.readers);
+    fn record_map(&mut self, map: MapId) {
+        self.published.record(map);
+    }
+
+    fn confirm_map(&mut self, map: MapId) -> Poll<bool> {
+        self.checked = Some(map);
+        Poll::Pending
     }
 }
 
@@ -58,7 +67,8 @@ pub struct World {
     pub random: Random,
     pub now_ms: u64,
     replicas: Vec<Replica>,
-    pub readers: Readers,
+    /// Stands for that of all members.
+    pub published: Published,
     version: u64,
     topology: Arc<Topology>,
 }
@@ -100,10 +110,11 @@ impl World {
             random: Random::new(1),
             now_ms: 0,
             replicas: (0..3).map(replica).collect(),
-            readers: Readers::default(),
+            published: Published::default(),
             version: 1,
             topology,
         };
+        world.published.on_created(MEMBERSHIP);
         world.configure("requirepass", "");
         (0..3).for_each(|shard| world.assign(shard));
         world
@@ -234,10 +245,15 @@ impl World {
                 client,
                 layout: &self.layout,
                 replicas: &mut self.replicas,
-                readers: &mut self.readers,
+                published: &mut self.published,
+                checked: None,
             };
             let status = router.poll(&mut network, self.now_ms);
-            is_busy |= status == Status::Busy;
+            let checked = network.checked;
+            if let Some(map) = checked {
+                router.on_map_checked(self.published.can_confirm(map, MEMBERSHIP));
+            }
+            is_busy |= status == Status::Busy || checked.is_some();
             self.closed.extend((status == Status::Closed).then_some(client));
         }
         let has_mail = |it: &Replica| !it.requests.is_empty() || !it.responses.is_empty();

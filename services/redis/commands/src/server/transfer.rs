@@ -50,7 +50,7 @@ static SUBCOMMANDS: &[Command] = &[
     server("transfer|close", 5, FLAGS, import::step),
     server("transfer|following", 3, ADMIN | NO_SCRIPT | REPEATABLE, import::following),
     server("transfer|switch", 4, ADMIN | NO_SCRIPT | REPEATABLE, import::switch),
-    Command { keys: Keys::Range(5, 5, 1), ..server("transfer|return", -7, FLAGS, returns::execute) },
+    Command { keys: Keys::Range(6, 6, 1), ..server("transfer|return", -8, FLAGS, returns::execute) },
     help("transfer|help"),
 ];
 

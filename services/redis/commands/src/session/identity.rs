@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_protocol::codec::{Encode, Writer};
 use quorate_resp::encode_request;
-use sha2::{Digest, Sha256};
 
 use super::{Bookmark, Change, Client, NO_USER_ID, Profile};
 use crate::channels::Topic;
@@ -60,15 +59,6 @@ impl Identity {
     /// Returns true if the client logged in during a script, so that only that shard accepts the login.
     pub fn is_provisional(&self) -> bool {
         self.profile.user.as_ref().is_some_and(|login| login.id == NO_USER_ID)
-    }
-
-    /// Returns a hash of the client's IP address, followed by one of its library, in 32 bits each. They are
-    /// the same on all members.
-    pub fn program(&self) -> u64 {
-        let address = &self.profile.origin.address;
-        let host = address.rsplit_once(':').map_or(&address[..], |(host, _)| host);
-        let digests = [Sha256::digest(host), Sha256::digest(&self.profile.library)];
-        digests.iter().flat_map(|digest| &digest[..4]).fold(0, |hash, byte| hash << 8 | u64::from(*byte))
     }
 
     pub fn is_resp3(&self) -> bool {

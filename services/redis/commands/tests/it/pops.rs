@@ -11,7 +11,7 @@ use crate::common::{Driver, OPERATOR};
 
 const CLIENT: u64 = 77;
 
-static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
 
 /// Executes requests as one call, and undoes the pops whose replies are not among the first `written` bytes.
 /// Returns true if a reply is owed.
@@ -29,7 +29,8 @@ fn lose_replies(driver: &mut Driver, lines: &str, written: usize) -> bool {
     pops.note_answer(&session, &requests, &answer, 0);
     pops.on_written(written);
     let is_owed = pops.is_owed();
-    for request in pops.into_returns(|| NEXT_ID.fetch_add(1, Relaxed)) {
+    for next in pops.into_returns() {
+        let request = next.encode(7, NEXT_NUMBER.fetch_add(1, Relaxed));
         let mut args = Vec::new();
         split_request(&request, &mut args);
         driver.call(OPERATOR, &args);
@@ -71,7 +72,7 @@ fn only_unwritten_pops_outside_transactions_are_undone_and_in_their_database() {
     lose_replies(&mut driver, "SELECT 3; LPOP l; LPOP l; MULTI; RPOP l; EXEC; SELECT 4", written);
     assert_eq!(driver.ask(OPERATOR, "LRANGE l 0 -1"), "['b' 'c']");
     let client = driver.connect();
-    assert!(driver.ask(client, "TRANSFER RETURN 1 3 LPUSH l x").starts_with("-NOPERM"));
+    assert!(driver.ask(client, "TRANSFER RETURN 7 1 3 LPUSH l x").starts_with("-NOPERM"));
 }
 
 #[test]
@@ -106,9 +107,22 @@ fn a_key_that_expires_does_not_come_back_for_good() {
 fn a_return_that_is_repeated_at_the_next_leader_has_no_effect() {
     let mut driver = Driver::new();
     for id in [1, 2, 1, 2] {
-        driver.ask(OPERATOR, &format!("TRANSFER RETURN {id} 0 RPUSH l job{id}"));
+        driver.ask(OPERATOR, &format!("TRANSFER RETURN 7 {id} 0 RPUSH l job{id}"));
         driver.change_leader();
     }
     assert_eq!(driver.ask(OPERATOR, "LRANGE l 0 -1"), "['job1' 'job2']");
     driver.assert_replicated();
+}
+
+#[test]
+fn a_return_that_is_repeated_after_many_others_has_no_effect() {
+    let mut driver = Driver::new();
+    assert_eq!(driver.ask(OPERATOR, "TRANSFER RETURN 7 1 0 RPUSH l job"), "1");
+    for number in 1..=5_000 {
+        assert_eq!(driver.ask(OPERATOR, &format!("TRANSFER RETURN 8 {number} 0 SADD s {number}")), "1");
+    }
+    for chain in [7, 8] {
+        driver.ask(OPERATOR, &format!("TRANSFER RETURN {chain} 1 0 RPUSH l job"));
+    }
+    assert_eq!(driver.ask(OPERATOR, "LLEN l"), "1");
 }

@@ -81,17 +81,18 @@ fn halfway() -> [Driver; 2] {
 #[test]
 fn a_return_that_is_repeated_after_a_migration_has_no_effect() {
     let give_back = |shard: &mut Driver, id: u32, key: &str| {
-        shard.ask(OPERATOR, &format!("TRANSFER RETURN {id} 0 RPUSH {key} job{id}"))
+        shard.ask(OPERATOR, &format!("TRANSFER RETURN {} {id} 0 RPUSH {key} job{id}", id % 2))
     };
     let [mut source, mut target] = halfway();
-    assert_eq!([give_back(&mut source, 1, "{m}l"), give_back(&mut target, 2, "t")], ["1", "1"]);
+    assert_eq!([give_back(&mut source, 1, "{m}l"), give_back(&mut source, 2, "{m}k")], ["1", "1"]);
+    assert_eq!(give_back(&mut target, 4, "t"), "1");
     complete(&mut source, &mut target);
     target.change_leader();
-    for (id, key) in [(3, "{m}l"), (1, "{m}l"), (2, "t")] {
+    for (id, key) in [(1, "{m}l"), (3, "{m}l"), (1, "{m}l"), (4, "t")] {
         give_back(&mut target, id, key);
     }
     assert_eq!(target.ask(OPERATOR, "LRANGE {m}l 0 -1"), "['job1' 'job3']");
-    assert_eq!(target.ask(OPERATOR, "LRANGE t 0 -1"), "['job2']");
+    assert_eq!(target.ask(OPERATOR, "LRANGE t 0 -1"), "['job4']");
     target.assert_replicated();
 }
 

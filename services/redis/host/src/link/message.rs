@@ -5,33 +5,9 @@ use quorate_cache::Request;
 use quorate_commands::{ClientId, Response};
 use quorate_node::groups::GroupId;
 use quorate_protocol::layout;
-use quorate_redis_cluster::{MapId, Readers, Reading};
+use quorate_redis_cluster::MapId;
 
 use crate::health::Health;
-
-/// A program with its [`Reading`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProgramMaps {
-    pub program: u64,
-    pub map: MapId,
-    is_mixed: bool,
-}
-
-layout!(struct ProgramMaps { program, map, is_mixed });
-
-impl ProgramMaps {
-    pub fn new(program: u64, Reading { map, is_mixed }: Reading) -> Self {
-        ProgramMaps { program, map, is_mixed }
-    }
-
-    pub fn of(readers: &Readers) -> Vec<ProgramMaps> {
-        readers.all().into_iter().map(|(program, it)| ProgramMaps::new(program, it)).collect()
-    }
-
-    pub fn reading(&self) -> Reading {
-        Reading { map: self.map, is_mixed: self.is_mixed }
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
@@ -103,18 +79,22 @@ pub enum Message {
         group: GroupId,
         text: String,
     },
-    /// The [maps](Readers) that programs have read: at the sender just now, or else
-    /// as far as it knows when the link opens. It needs level 8.
-    MapsRead {
+    /// The cache is new, and admits no client yet. It needs level 8.
+    Created {
         group: GroupId,
-        maps: Vec<ProgramMaps>,
-        is_new: bool,
+        membership: u64,
     },
-    /// A program has sent `CLUSTER FORGET-MAPS` under this map. It needs level 8.
-    MapsForgotten {
+    /// Asks whether the receiver [confirms](crate::maps) a map. It needs level 8.
+    CheckMap {
         group: GroupId,
-        program: u64,
-        current: MapId,
+        check: u64,
+        map: MapId,
+        membership: u64,
+    },
+    /// The answer to `CheckMap`.
+    MapChecked {
+        check: u64,
+        is_confirmed: bool,
     },
 }
 
@@ -133,8 +113,9 @@ layout!(enum Message "message of a cache's link" {
     11 => Acknowledge { bytes },
     12 => UnmetSettings { group, text },
     70 => Stall { group, text },
-    80 => MapsRead { group, maps, is_new },
-    81 => MapsForgotten { group, program, current },
+    80 => Created { group, membership },
+    81 => CheckMap { group, check, map, membership },
+    82 => MapChecked { check, is_confirmed },
 });
 
 impl Message {
@@ -152,8 +133,9 @@ impl Message {
             | Message::Congestion { .. }
             | Message::Acknowledge { .. }
             | Message::Stall { .. }
-            | Message::MapsRead { .. }
-            | Message::MapsForgotten { .. }
+            | Message::Created { .. }
+            | Message::CheckMap { .. }
+            | Message::MapChecked { .. }
             | Message::UnmetSettings { .. }
             | Message::Health(_) => None,
         }
@@ -218,11 +200,11 @@ mod tests {
 
     #[test]
     fn the_encodings_are_those_of_level_8() {
-        let maps = vec![ProgramMaps::new(2, Reading { map: 3, is_mixed: true })];
         let answer = quorate_commands::Answer { has_expiring_pop: true, ..Default::default() };
         let messages = [
-            Message::MapsRead { group: 1, maps, is_new: true },
-            Message::MapsForgotten { group: 1, program: 2, current: 3 },
+            Message::Created { group: 1, membership: 2 },
+            Message::CheckMap { group: 1, check: 2, map: 3, membership: 4 },
+            Message::MapChecked { check: 1, is_confirmed: true },
             Message::Response { group: 1, client: 2, attachment: 3, response: Response::Answer(answer) },
         ];
         check("tests/encodings/link-level-8.txt", &Form::of(variant), messages);

@@ -15,7 +15,7 @@ use super::shared::system_string;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::server::transfer::is_restoring;
-use crate::server::transfer::returns::{self, Record};
+use crate::server::transfer::returns;
 use crate::session::Client;
 use crate::shard_steps::{Piece, ShardReply, ShardStatus};
 use crate::sharding::{Migration, Pace, Side};
@@ -171,7 +171,7 @@ impl Engine {
         *active_ms = self.db.conditions.monotonic_ms;
         if let Some(Migration { slots, .. }) = self.sharding.migration.take_if(|_| piece.is_last) {
             self.db.table.end_export();
-            piece.bytes = [&piece.bytes[..], &returns::export(&self.db, &slots)[..]].concat().into();
+            piece.bytes = [&piece.bytes[..], &returns::export(&self.db)[..]].concat().into();
             let served = self.current_ownership()?.served.difference(&slots);
             self.store_ownership(&Ownership { version, served, frozen: slots });
             self.release_clients(client);
@@ -220,12 +220,11 @@ impl Engine {
     /// Writes to the table itself, since no client may notice these keys yet.
     fn apply_batch(&mut self, batch: &[u8], slots: &SlotSet) -> Result {
         let mut reader = BatchReader::new(batch);
-        let mut ids = Vec::new();
         while let Some(mutation) = reader.read().map_err(|_| MALFORMED)? {
             if let Mutation::Edit { db: SYSTEM, key: returns::KEY, edit: Edit::SetField { field, value } } =
                 mutation
             {
-                ids.push((field, Record::decode(value).ok_or(MALFORMED)?));
+                returns::import(&mut self.db, field, value);
                 continue;
             }
             let Mutation::Edit { db: 0, key, edit } = mutation else { return Err(MALFORMED) };
@@ -240,9 +239,6 @@ impl Engine {
                 return Err(MALFORMED);
             }
             self.db.table.write(0, key, edit);
-        }
-        if !ids.is_empty() {
-            returns::import(&mut self.db, slots, &ids);
         }
         Ok(())
     }

@@ -1,11 +1,16 @@
-//! Executes each return once, however often it is repeated.
+//! Executes each return once, however often and however late it is repeated.
 //!
-//! A shard remembers the ids of its returns, each with the slot of its key. They migrate with that slot.
+//! Each return has a number in a *chain*, and is sent only after the one before it has ended. So a return
+//! whose number is not above the highest that any shard has executed is a repetition. A shard keeps that
+//! high-water mark for each chain, and passes its marks on with slots that migrate.
+//!
+//! A mark is never removed, since nothing proves that no repetition is under way. A process begins only a few
+//! chains.
 
 use alloc::vec::Vec;
 
-use quorate_resp::Reply;
-use quorate_table::{BatchWriter, Edit, Mutation, SYSTEM, SlotSet, key_slot};
+use quorate_resp::{Reply, parse_integer};
+use quorate_table::{BatchWriter, Edit, Mutation, SYSTEM};
 
 use super::check_operator;
 use crate::args::{database, integer32};
@@ -16,81 +21,46 @@ use crate::error::{Result, SYNTAX};
 use crate::registry::resolve;
 use crate::session::Client;
 
-/// A hash in the hidden database, from each id to its [`Record`].
+/// A hash in the hidden database, from the id of each chain to its mark in decimal.
 pub const KEY: &[u8] = b"returns";
 
-/// A shard forgets an id once it has executed so many further returns.
-const MAX_AGE: u64 = 4096;
-
-#[derive(Clone, Copy)]
-pub struct Record {
-    slot: u16,
-    /// How many returns the shard had executed when it got this id.
-    count: u64,
+fn is_above_mark(db: &Database, chain: &[u8], number: &[u8]) -> bool {
+    let mark = system_hash(&db.table, KEY).and_then(|hash| hash.get(chain));
+    parse_integer(number) > mark.and_then(parse_integer)
 }
 
-impl Record {
-    pub fn decode(value: &[u8]) -> Option<Record> {
-        let (slot, count) = value.split_first_chunk()?;
-        Some(Record { slot: u16::from_le_bytes(*slot), count: u64::from_le_bytes(count.try_into().ok()?) })
-    }
-
-    fn encode(self) -> Vec<u8> {
-        [&self.slot.to_le_bytes()[..], &self.count.to_le_bytes()[..]].concat()
-    }
-}
-
-fn records(db: &Database) -> impl Iterator<Item = (&[u8], Record)> {
-    let fields = system_hash(&db.table, KEY).into_iter().flat_map(|hash| hash.iter());
-    fields.filter_map(|(id, value)| Some((id, Record::decode(value)?)))
-}
-
-fn executed(db: &Database) -> u64 {
-    records(db).map(|(_, record)| record.count).max().unwrap_or(0)
-}
-
-fn forget(db: &mut Database, is_obsolete: impl Fn(Record) -> bool) {
-    let ids =
-        Vec::from_iter(records(db).filter(|(_, record)| is_obsolete(*record)).map(|(id, _)| id.to_vec()));
-    ids.iter().for_each(|id| db.write_in(SYSTEM, KEY, Edit::RemoveField(id)));
-}
-
+/// `TRANSFER RETURN chain number db command key elements`
 pub(super) fn execute(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
     check_operator(client)?;
-    let [_, _, id, number, request @ ..] = args else { return Err(SYNTAX) };
-    let &[b"LPUSH" | b"RPUSH" | b"SADD" | b"ZADD", key, ..] = request else { return Err(SYNTAX) };
+    let [_, _, chain, number, db, request @ ..] = args else { return Err(SYNTAX) };
+    let [b"LPUSH" | b"RPUSH" | b"SADD" | b"ZADD", ..] = request else { return Err(SYNTAX) };
+    parse_integer(number).ok_or(SYNTAX)?;
     let command = resolve(request)?;
-    if system_hash(&engine.db.table, KEY).is_some_and(|hash| hash.get(id).is_some()) {
+    if !is_above_mark(&engine.db, chain, number) {
         await_commit(&mut engine.db);
         reply.integer(0);
         return Ok(());
     }
-    let selected = core::mem::replace(&mut client.profile.db, database(integer32(number)?)?);
+    let selected = core::mem::replace(&mut client.profile.db, database(integer32(db)?)?);
     let outcome = engine.invoke(client, command, request, reply);
     client.profile.db = selected;
     outcome?;
-    let db = &mut engine.db;
-    let count = executed(db).saturating_add(1);
-    db.set_system_field(KEY, id, &Record { slot: key_slot(key), count }.encode());
-    forget(db, |record| count - record.count >= MAX_AGE);
+    engine.db.set_system_field(KEY, chain, number);
     Ok(())
 }
 
-/// Returns the ids of these slots as a batch. It is empty below level 8, where nothing is returned.
-pub fn export(db: &Database, slots: &SlotSet) -> Vec<u8> {
+/// Returns all marks as a batch. It is empty below level 8, where nothing is returned.
+pub fn export(db: &Database) -> Vec<u8> {
     let mut batch = BatchWriter::default();
-    for (field, record) in records(db).filter(|(_, record)| slots.contains(record.slot)) {
-        let value = record.encode();
-        batch.push(Mutation::Edit { db: SYSTEM, key: KEY, edit: Edit::SetField { field, value: &value } });
+    for (field, value) in system_hash(&db.table, KEY).into_iter().flat_map(|hash| hash.iter()) {
+        batch.push(Mutation::Edit { db: SYSTEM, key: KEY, edit: Edit::SetField { field, value } });
     }
     batch.take()
 }
 
-/// Replaces the ids of these slots. The new ones age from now on, and displace none of another slot.
-pub fn import(db: &mut Database, slots: &SlotSet, imported: &[(&[u8], Record)]) {
-    let count = executed(db);
-    forget(db, |record| slots.contains(record.slot));
-    for &(id, record) in imported {
-        db.set_system_field(KEY, id, &Record { count, ..record }.encode());
+/// Takes over another shard's mark, if that is higher.
+pub fn import(db: &mut Database, chain: &[u8], mark: &[u8]) {
+    if is_above_mark(db, chain, mark) {
+        db.set_system_field(KEY, chain, mark);
     }
 }
