@@ -9,7 +9,7 @@
 //! they would not form a majority.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_checker::Violation;
@@ -22,7 +22,6 @@ struct Upgrade<'a> {
     cluster: &'a mut Cluster,
     runtime: &'a Runtime,
     progress: &'a Progress<'a>,
-    old: &'a Path,
     /// For each member, the path of the release binary that it currently runs.
     releases: Vec<PathBuf>,
     keyspaces: Vec<String>,
@@ -42,12 +41,9 @@ pub fn run(
 ) -> Result<Report, Violation> {
     chaos::run_while(cluster, records, 6, |cluster, runtime, progress| {
         let releases = vec![old.to_owned(); cluster.len()];
-        let mut upgrade =
-            Upgrade { cluster, runtime, progress, old, releases, keyspaces: Vec::new(), steps: 0 };
+        let mut upgrade = Upgrade { cluster, runtime, progress, releases, keyspaces: Vec::new(), steps: 0 };
         upgrade.hold(true);
-        // An old release that does not report its highest supported level shows 0 here. Such a release is at
-        // level 3.
-        let old_level = upgrade.levels()[0].1.max(3);
+        let old_level = upgrade.levels()[0].1;
         for at in [2, 0, 1] {
             upgrade.exchange(at, new);
             upgrade.add_keyspace(at);
@@ -147,28 +143,13 @@ impl Upgrade<'_> {
 
     fn add_keyspace(&mut self, at: usize) {
         let name = format!("k{}", self.keyspaces.len());
-        let create = || self.cluster.run(&[at], &["keyspace", "create", &name]);
         let exists = || {
-            let output = create();
+            let output = self.cluster.run(&[at], &["keyspace", "create", &name]);
             output.status.success() || String::from_utf8_lossy(&output.stderr).contains("already exists")
         };
-        if !create().status.success() {
-            wait_until!(exists(), TIMEOUT, "{name} is not created: {}", self.cluster.post_mortem());
-            self.pause_old_members();
-        }
+        wait_until!(exists(), TIMEOUT, "{name} is not created: {}", self.cluster.post_mortem());
         self.command(at, &["put", "name", &name, "--keyspace", &name]);
         self.keyspaces.push(name);
-    }
-
-    /// Pauses each member of the old release in turn, so that the others elect a leader without it. This
-    /// works around a bug: in a new keyspace, release 0.1 restarts the first election at every tick, so on a
-    /// slow disk no election ever finishes.
-    fn pause_old_members(&self) {
-        for at in (0..self.cluster.len()).filter(|&at| self.releases[at] == self.old) {
-            self.cluster.hang(at, true);
-            std::thread::sleep(Duration::from_secs(4));
-            self.cluster.hang(at, false);
-        }
     }
 
     fn compare_keyspaces(&self) {

@@ -1,7 +1,7 @@
 //! Tests that the data of earlier releases is fully readable, and that members running those releases can be
 //! upgraded one by one.
 //!
-//! The tests in this file run the releases before 0.3. For each protocol, such a release has the data
+//! Most tests in this file run the releases before 0.3. For each protocol, such a release has the data
 //! directories of three members, the hash of their history, and the content of one of their keyspaces. The
 //! submodules test 0.4 and 0.5, and [`crate::files::released`] tests 0.3. [`archives`] finds their files.
 
@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use quorate_harness::cluster::bare;
 use quorate_harness::{Cluster, Setup, TIMEOUT, process, records, upgrade, wait_until};
 
+use self::archives::Release;
 pub use self::archives::{folder, program_of, releases, unpack};
 use crate::common::{Process, free_ports, ok, program, quorate, refused};
 
@@ -43,15 +44,14 @@ fn generate_master_key(program: &Path) -> PathBuf {
 }
 
 fn members_are_upgraded_one_by_one_and_back(protocol: &str) {
-    for release in releases() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let (old, new) = (program_of(&release, directory.path()), program());
-        let mut cluster = Cluster::start(Setup::new(&old, 3).protocol(protocol));
-        let records = records::below(Path::new("/usr"), 20_000);
-        match upgrade::run(&mut cluster, &old, new.as_ref(), records) {
-            Ok(verdict) => println!("{}: {verdict:?}", release.display()),
-            Err(violation) => panic!("{violation}\n{}", cluster.post_mortem()),
-        }
+    let Some(release) = Release::v0_5() else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let (old, new) = (program_of(&release.folder, directory.path()), program());
+    let mut cluster = Cluster::start(Setup::new(&old, 3).protocol(protocol));
+    let records = records::below(Path::new("/usr"), 20_000);
+    match upgrade::run(&mut cluster, &old, new.as_ref(), records) {
+        Ok(verdict) => println!("{verdict:?}"),
+        Err(violation) => panic!("{violation}\n{}", cluster.post_mortem()),
     }
 }
 

@@ -141,11 +141,9 @@ mod long {
     }
 
     #[test]
-    fn founders_that_restart_before_all_have_started_choose_five_voters() {
-        let mut cluster = Cluster::prepare(setup(8));
+    fn founders_that_restart_before_the_last_takes_part_choose_five_voters() {
         // The level cannot rise without the last member.
-        (0..7).for_each(|at| cluster.launch(at));
-        (0..7).for_each(|at| cluster.await_ready(at));
+        let mut cluster = Cluster::found_without_last(setup(8));
         (0..7).for_each(|at| cluster.stop(at));
         (0..7).for_each(|at| cluster.launch(at));
         (0..7).for_each(|at| cluster.await_ready(at));

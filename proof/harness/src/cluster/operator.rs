@@ -70,18 +70,21 @@ impl Cluster {
         self.launch_with(at, &[&format!("--listen-metrics-urls={}", self.spare_url(at))]);
     }
 
-    /// Founds a cluster of three whose last member has met the others, but has never taken part.
+    /// Founds a cluster whose last member has met the others, but has never taken part.
     pub fn found_without_last(setup: Setup) -> Cluster {
         let mut cluster = Cluster::prepare(setup);
-        cluster.launch(2);
-        for at in 0..2 {
+        let last = cluster.len() - 1;
+        cluster.launch(last);
+        for at in 0..last {
             cluster.launch(at);
-            cluster.member_mut(at).says("founding members that have not answered yet: 1");
+            cluster
+                .member_mut(at)
+                .says(&format!("founding members that have not answered yet: {}", last - 1));
             cluster.stop(at);
         }
-        cluster.kill(2);
-        (0..2).for_each(|at| cluster.launch(at));
-        (0..2).for_each(|at| cluster.await_ready(at));
+        cluster.kill(last);
+        (0..last).for_each(|at| cluster.launch(at));
+        (0..last).for_each(|at| cluster.await_ready(at));
         cluster
     }
 
