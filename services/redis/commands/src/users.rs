@@ -29,8 +29,8 @@ pub(crate) const KEY: &[u8] = b"users";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct User {
-    /// Distinguishes this user from deleted users of the same name, to which clients' sessions may still
-    /// refer.
+    /// Distinguishes this user from deleted users of the same name, and from itself before the operator
+    /// replaced its password. Clients' sessions may still refer to those.
     id: u64,
     is_enabled: bool,
     needs_no_password: bool,
@@ -201,6 +201,14 @@ impl Users {
         user.needs_no_password = password.is_empty();
         user.password_hashes = Vec::from_iter((!password.is_empty()).then(|| hash_password(password)));
         self.store(db, DEFAULT_USER, user);
+    }
+
+    /// Ends all logins of the default user, unless `password` is empty, or is its only one already.
+    pub fn end_default_logins_unless(&mut self, password: &[u8]) {
+        let user = self.by_name.get_mut(DEFAULT_USER).filter(|_| !password.is_empty());
+        if let Some(user) = user.filter(|user| user.password_hashes != [hash_password(password)]) {
+            user.id = user.id.wrapping_add(1);
+        }
     }
 
     /// Returns true if the default user has no password.

@@ -20,7 +20,8 @@ pub struct CacheBackup {
     /// Give it another Memcached port, or none with 0; can be repeated
     #[arg(long, value_name = "NAME=PORT", value_parser = restore::parse_port)]
     cache_memcached_port: Vec<(String, u16)>,
-    /// Give it another number of shards, or make it a plain cache with 0; can be repeated
+    /// Give it another number of shards, or make it a plain cache with 0; can be repeated. A plain cache gets
+    /// the proxy: MGET, MSET and DEL are then atomic, and pipelines in order, only within each slot
     #[arg(long, value_name = "NAME=NUMBER", value_parser = restore::parse_shards)]
     cache_shards: Vec<(String, u16)>,
 }

@@ -26,8 +26,8 @@ enum Action {
         /// Memory of its cache; 0 for no cache
         #[arg(long, value_name = "SIZE", default_value = "64MB", value_parser = parse_size)]
         cache_memory: u64,
-        /// Spread its cache over this many shards, behind a proxy. MGET, MSET and DEL are then atomic only
-        /// within each slot
+        /// Spread its cache over this many shards, behind a proxy. MGET, MSET and DEL are then atomic, and
+        /// pipelines in order, only within each slot
         #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
         cache_shards: Option<u32>,
         /// Let it own the existing resources that have its name or prefix

@@ -30,7 +30,7 @@ fn a_login_holds_at_all_shards_until_it_is_reset() {
     let mut world = World::new(true);
     world.configure("requirepass", "old");
     world.check(1, "AUTH old; WATCH c", "OK; OK");
-    world.configure("requirepass", "new");
+    world.everywhere(&["ACL", "SETUSER", "default", "resetpass", ">new"]);
     world.check(1, "INCR a; CLIENT SETNAME n; MULTI; INCR c; EXEC", "1; OK; OK; QUEUED; [1]");
     world.check(1, "RESET; GET a; AUTH new; GET a", "RESET; NOAUTH; OK; 1");
     world.check(2, "AUTH new; CLIENT KILL ID 1", "OK; 1");

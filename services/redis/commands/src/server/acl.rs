@@ -110,7 +110,11 @@ fn set_user(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Re
     Ok(())
 }
 
-fn close_clients(engine: &mut Engine, caller: &mut Client, is_chosen: &dyn Fn(&Engine, &Client) -> bool) {
+pub(super) fn close_clients(
+    engine: &mut Engine,
+    caller: &mut Client,
+    is_chosen: &dyn Fn(&Engine, &Client) -> bool,
+) {
     let chosen = engine.all_clients(caller).filter(|client| is_chosen(engine, client));
     for id in chosen.map(|client| client.id).collect::<Vec<_>>() {
         engine.disconnect(caller, id);

@@ -51,6 +51,25 @@ fn clients_that_lose_their_user_or_channel_are_closed() {
 }
 
 #[test]
+fn the_operators_new_password_ends_the_logins_of_the_default_user() {
+    let (mut driver, [a, b, other]) = three_clients();
+    driver.ask(other, "ACL SETUSER u on >p +@all");
+    driver.ask(other, "AUTH u p");
+    driver.ask(a, "PSUBSCRIBE *");
+    driver.ask(OPERATOR, "CONFIG SET requirepass old");
+    assert!(driver.is_closed(a), "it came in while the cache was open");
+    assert_eq!(driver.ask(b, "AUTH old"), "OK");
+    driver.ask(OPERATOR, "CONFIG SET requirepass old");
+    driver.ask(other, "CONFIG SET requirepass as-in-redis");
+    assert_eq!(driver.ask(b, "PING"), "PONG");
+    driver.engine.detach(b);
+    driver.ask(OPERATOR, "CONFIG SET requirepass new");
+    driver.change_leader();
+    assert_eq!([b, other].map(|client| driver.ask(client, "PING")), ["", "PONG"]);
+    driver.assert_replicated();
+}
+
+#[test]
 fn a_new_password_does_not_enable_the_default_user() {
     for rules in ["off", "reset"] {
         let (mut driver, [a, b, _]) = three_clients();
