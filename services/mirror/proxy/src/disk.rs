@@ -8,12 +8,13 @@
 //! | `records/NAME` | an encoded record, and its CRC-64 |
 //! | `temporary/NUMBER.part` | a file that is being written |
 //!
-//! Files with other names are left alone. Nothing is synced: what a crash has torn fails its checksum. If
-//! somebody deletes the folders, the next write creates them again.
+//! Files with other names are left alone. Only a purge syncs: what a crash has torn fails its checksum.
+//! If somebody deletes the folders, the next write creates them again.
 //!
 //! One thread creates, renames, deletes and opens all files, in the order of the calls. Since nothing new is
 //! written before that thread has created a file for it, a slow disk slows down what feeds the queue.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::net::SocketAddr;
@@ -39,6 +40,8 @@ pub struct Disk {
     lock: Mutex<File>,
     jobs: mpsc::UnboundedSender<Job>,
     temporaries: Counter,
+    /// The pieces whose files could not be deleted. A restart would find them again.
+    undeleted: Mutex<BTreeSet<Piece>>,
     pub failures: Counter,
 }
 
@@ -73,7 +76,14 @@ impl Disk {
                 job();
             }
         })?;
-        let disk = Disk { root, lock, jobs, temporaries: Counter::default(), failures: Counter::default() };
+        let disk = Disk {
+            root,
+            lock,
+            jobs,
+            temporaries: Counter::default(),
+            undeleted: Mutex::default(),
+            failures: Counter::default(),
+        };
         Ok((Arc::new(disk), events))
     }
 
@@ -97,7 +107,25 @@ impl Disk {
     }
 
     pub fn delete(self: &Arc<Self>, piece: Piece) {
-        self.remove(self.piece_path(piece));
+        let disk = self.clone();
+        self.change(move || {
+            remove_if_present(&disk.piece_path(piece))
+                .inspect_err(|_| _ = disk.undeleted.lock().insert(piece))
+        });
+    }
+
+    /// Waits for the deletions so far. Returns true if no piece of `file` among them can return after a crash.
+    pub async fn sync_deletions(self: &Arc<Self>, file: FileId) -> bool {
+        let disk = self.clone();
+        let sync = move |folder| {
+            disk.undeleted
+                .lock()
+                .retain(|it| it.file != file || remove_if_present(&disk.piece_path(*it)).is_err());
+            let folder = disk.repairing(&|| File::open(&folder))?;
+            folder.sync_all().map(|()| folder)
+        };
+        self.in_turn(self.root.join("pieces"), sync).await.is_ok()
+            && self.undeleted.lock().iter().all(|piece| piece.file != file)
     }
 
     pub fn save_record(self: &Arc<Self>, record: &Record) {
@@ -160,10 +188,7 @@ impl Disk {
     }
 
     fn remove(self: &Arc<Self>, path: PathBuf) {
-        self.change(move || match fs::remove_file(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            result => result,
-        });
+        self.change(move || remove_if_present(&path));
     }
 
     fn piece_path(&self, piece: Piece) -> PathBuf {
@@ -194,6 +219,13 @@ impl Temporary {
 impl Drop for Temporary {
     fn drop(&mut self) {
         self.disk.remove(std::mem::take(&mut self.path));
+    }
+}
+
+fn remove_if_present(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
     }
 }
 

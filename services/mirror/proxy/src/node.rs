@@ -12,8 +12,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use quorate_mirror::{
-    Config, Effect, Event, Failure, File, FileId, Mirror, PIECE_BYTES, Piece, Record, RequestId, Status,
-    TransferId,
+    Config, Effect, Event, Failure, File, FileId, Message, Mirror, PIECE_BYTES, Piece, Record, RequestId,
+    Status, TransferId,
 };
 use tokio::sync::mpsc;
 
@@ -29,6 +29,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(25);
 const STATUS_INTERVAL: Duration = Duration::from_millis(20);
 /// The node logs a warning if a record's timestamp is further ahead of its own clock than this.
 const MAX_CLOCK_LEAD: Duration = Duration::from_secs(60);
+/// How many files a node remembers as purged. A purge repeats its `Doubt` before each `Ask`.
+const MAX_DOUBTED: usize = 256;
 
 pub struct Node {
     pub config: Config,
@@ -47,6 +49,8 @@ struct State {
     mirror: Mirror,
     requests: HashMap<RequestId, Request>,
     transfers: HashMap<TransferId, Transfer>,
+    /// The files that others have purged last. An answer about one confirms its deletion.
+    doubted: VecDeque<FileId>,
     has_left: bool,
 }
 
@@ -92,6 +96,7 @@ impl Node {
             mirror,
             requests: HashMap::new(),
             transfers: HashMap::new(),
+            doubted: VecDeque::new(),
             has_left: false,
         });
         Node {
@@ -122,7 +127,11 @@ impl Node {
         let mut session = self.begin(None);
         self.step(Event::Purge { request: session.id, file, gone: gone.to_vec() });
         session.effects.recv().await;
-        self.state.lock().mirror.confirmations(session.id)
+        let mut confirmations = self.state.lock().mirror.confirmations(session.id);
+        if !self.disk.sync_deletions(file).await {
+            confirmations.iter_mut().for_each(|(node, is_done)| *is_done &= *node != self.config.own.node);
+        }
+        confirmations
     }
 
     /// Waits until the status meets a condition, but not beyond the deadline.
@@ -172,6 +181,11 @@ impl Node {
     }
 
     fn step_locked(self: &Arc<Self>, state: &mut State, event: Event) {
+        if let Event::Receive { message: Message::Doubt { file }, .. } = &event {
+            state.doubted.retain(|earlier| earlier != file);
+            state.doubted.truncate(MAX_DOUBTED - 1);
+            state.doubted.push_front(*file);
+        }
         let mut next = (!state.has_left).then_some(event);
         let mut to_itself = VecDeque::new();
         while let Some(event) = next {
@@ -187,7 +201,12 @@ impl Node {
     fn carry_out(self: &Arc<Self>, state: &mut State, effect: Effect, to_itself: &mut VecDeque<Event>) {
         match effect {
             Effect::Send { to, message } => match &self.link {
-                Some(link) if to != link.address => link.send(to, &message),
+                Some(link) if to != link.address => match message {
+                    Message::Answer { name, .. } if state.doubted.contains(&FileId(name.0)) => {
+                        self.confirm_purge(to, FileId(name.0), message)
+                    }
+                    _ => link.send(to, &message),
+                },
                 _ => to_itself.push_back(Event::Receive { from: to, message }),
             },
             Effect::Fetch { transfer, request, piece, bytes } => {
@@ -233,6 +252,18 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Sends the answer only once no crash can bring the file back.
+    fn confirm_purge(self: &Arc<Self>, to: SocketAddr, file: FileId, answer: Message) {
+        let node = self.clone();
+        tokio::spawn(async move {
+            if node.disk.sync_deletions(file).await
+                && let Some(link) = &node.link
+            {
+                link.send(to, &answer);
+            }
+        });
     }
 
     fn save_record(&self, record: &Record) {

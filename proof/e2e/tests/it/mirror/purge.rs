@@ -96,6 +96,21 @@ fn a_purge_fails_while_a_machine_is_out_of_the_ring() {
 }
 
 #[test]
+fn a_purge_fails_while_a_machine_cannot_delete_a_piece() {
+    let origin = Origin::of(&content(1, SMALL));
+    let nodes = [Node::start(&[&origin.flag()])];
+    nodes[0].get("/file").assert_is(200, &content(1, SMALL));
+    wait_until!(nodes[0].pieces().len() == 1, TIMEOUT, "{}", nodes[0].status());
+    let piece = nodes[0].pieces().remove(0);
+    std::fs::remove_file(&piece).and_then(|()| std::fs::create_dir(&piece)).expect("a folder in its place");
+    let purge = |code| run(nodes[0].home.path(), &format!("purge {}/file", origin.url), code);
+    purge(1);
+    std::fs::remove_dir(&piece).and_then(|()| std::fs::write(&piece, "")).expect("a file in its place");
+    purge(0);
+    assert!(!piece.exists());
+}
+
+#[test]
 fn a_purge_needs_a_local_program_and_a_known_file_but_no_origin() {
     let file = content(1, SMALL);
     let origin = Origin::private(&file, "token");
