@@ -72,7 +72,12 @@ pub fn run(session: &Session, path: &Path, only: &[String]) -> Result<()> {
     }
     for entry in unlisted {
         session.warn(&entry.failure);
-        incomplete.push(format!("the {}s", session.group(entry.group.as_ref())?.noun()));
+        let group = session.group(entry.group.as_ref())?;
+        incomplete.push(if group.name.is_empty() {
+            format!("the {}s", group.noun())
+        } else {
+            group.to_string()
+        });
         manifest.entries.push(entry);
     }
     run.pool.finish()?;
@@ -105,6 +110,9 @@ fn plan(session: &Session, only: &[String]) -> Result<pb::BackupManifest> {
         }
         saved => saved?.applications,
     };
+    let (reserved, applications): (Vec<_>, Vec<_>) =
+        applications.into_iter().partition(|it| it.secrets.is_empty());
+    leave_out_parts(session, &reserved, &mut entries)?;
     let format = if only.is_empty() { FORMAT } else { PARTIAL_FORMAT };
     let mut manifest = pb::BackupManifest {
         format,
@@ -123,6 +131,24 @@ fn plan(session: &Session, only: &[String]) -> Result<pb::BackupManifest> {
     session.kinds.iter().for_each(|kind| kind.save_settings(&mut manifest));
     select::narrow(session, &mut manifest, only, "the cluster", "check --only")?;
     Ok(manifest)
+}
+
+/// An application without logins is being restored, and has only some of its parts. A run with these would
+/// displace the runs that have all, so it counts as incomplete.
+fn leave_out_parts(
+    session: &Session,
+    reserved: &[pb::SavedApplication],
+    entries: &mut [pb::BackupEntry],
+) -> Result<()> {
+    for entry in entries {
+        let group = session.group(entry.group.as_ref())?;
+        let mut names = reserved.iter().map(select::application_name);
+        if let Some(name) = names.find(|name| group.kind.is_owned_by(name, group.name)) {
+            entry.failure =
+                format!("{group} is left out until the restore of the application {name} has ended");
+        }
+    }
+    Ok(())
 }
 
 /// Reports a finished run to the cluster. The run is valid even if that fails.

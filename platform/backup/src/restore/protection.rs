@@ -60,6 +60,18 @@ impl Protection {
                     .into(),
             ));
         }
+        if !self.may_open
+            && kind.has_cluster_users(task.name)
+            && !kind.has_cluster_users(group.name)
+            && (self.settings.authentication
+                || manifest.settings.is_some_and(|saved| kind.is_protected(saved)))
+        {
+            return Err(ClientError::Input(
+                "under this name its own users would replace the cluster's, and it may have none: choose another \
+                 name, or add --accept-open-target"
+                    .into(),
+            ));
+        }
         self.check_owner(task).map_err(ClientError::Input)
     }
 

@@ -104,6 +104,9 @@ fn an_unfinished_restore_opens_an_application_to_nobody_and_can_be_completed() {
     for line in ["app env shop", "app rotate shop", "app create shop"] {
         assert_fails(machine.run(line), "is unfinished");
     }
+    let meanwhile = machine.path("meanwhile");
+    assert_fails(machine.run(&format!("backup {meanwhile}")), "all is saved but");
+    assert_fails(machine.run(&format!("restore {meanwhile} --only app/shop")), "has no app/shop");
     machine.ok(&from_backup);
     shop.assert_has(&KINDS, &["saved"]);
     assert_eq!(machine.json("app show shop")["quota"]["buckets"], 1);
@@ -120,12 +123,14 @@ fn a_saved_part_changes_its_owner_only_on_request() {
     let folder = machine.path("backups");
     machine.create_app("shop").write_all("saved");
     machine.ok("files bucket create plain");
+    machine.ok("keyspace create plain");
     for line in [&format!("backup {folder}"), "app rotate shop", "app rotate shop --finish"] {
         machine.ok(line);
     }
     let restore = |flags: &str| machine.run(&format!("restore {folder} {flags}"));
     restore("--only bucket/shop --as shop-before").expect("it is the same application");
     assert_fails(restore("--only bucket/plain --as shop-plain"), "--adopt");
+    assert_fails(restore("--only keyspace/plain --as default"), "would replace the cluster's");
 
     machine.ok("app delete shop");
     machine.ok("keyspace create shop");

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
+use quorate_admin::agreed_time_us;
 use quorate_api::ApiError;
 use quorate_api::convert::alarm::alarm_kind;
 use quorate_api::metadata::{ADMIN_TOKEN, SKIP_REVISIONS};
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION, downgrade_target};
 use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Outcome, levels, revision_after_loss};
-use quorate_node::replica::ticks::wall_us;
 use quorate_protocol::NodeId;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -139,7 +139,7 @@ impl Caller<'_> {
     async fn skip_revisions_under(&self, alarm: Alarm) -> Result<(), ApiError> {
         self.confirm_read().await?;
         if self.as_node().maintenance().alarms.contains_key(&alarm) {
-            let to = revision_after_loss(self.revision(), wall_us());
+            let to = revision_after_loss(self.revision(), agreed_time_us(&self.as_node().cluster).await?);
             self.propose(&Command::SkipRevisions { below: to, to }).await?.outcome?;
         }
         Ok(())
