@@ -188,6 +188,9 @@ tests:
     input_series:
       - {series: 'quorate_last_backup_timestamp_seconds{job="never"}', values: 0x600}
       - {series: 'quorate_last_backup_timestamp_seconds{job="once"}', values: 1x600}
+      # Another cluster of the same job silences neither.
+      - {series: 'quorate_last_backup_timestamp_seconds{job="never",cluster_identity="b"}', values: 1x360 86400x240}
+      - {series: 'quorate_last_backup_timestamp_seconds{job="once",cluster_identity="b"}', values: 1x360 86400x240}
       - {series: 'quorate_last_backup_timestamp_seconds{job="daily",instance="a"}', values: 1x360 86400x240}
       # Members that lag raise no alert.
       - {series: 'quorate_last_backup_timestamp_seconds{job="daily",instance="b"}', values: 1x600}

@@ -47,6 +47,7 @@ fail() { printf '%s\n' "$@" >&2; exit 1; }
 set -x
 dpkg --install /quorate.deb
 [ "$(stat --format %U:%a /var/lib/quorate)" = quorate:700 ]
+[ "$(stat --format %U:%a /etc/default/quorate)" = root:600 ]
 id quorate-mirror
 [ "$(dpkg-query --show --showformat '${Status}' quorate)" = 'install ok installed' ]
 verdict=$(systemd-analyze verify --man=no quorate.service quorate-backup.service quorate-backup.timer \
@@ -55,6 +56,7 @@ verdict=$(systemd-analyze verify --man=no quorate.service quorate-backup.service
 
 # The service as systemd starts it: its variables, its user, its command.
 unit=/usr/lib/systemd/system/quorate.service
+sed -i 's/^#\(ETCD_INITIAL_CLUSTER=default=\)/\1/' /etc/default/quorate
 mapfile -t variables < <(sed -n 's/^Environment=//p' "$unit"; grep '^[A-Z]' /etc/default/quorate || true)
 read -ra command < <(sed -n 's/^ExecStart=//p' "$unit")
 start_service() {

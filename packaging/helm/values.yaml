@@ -35,8 +35,9 @@ tolerations: []
 # The number of ports from 12400 on that the Service RELEASE-client has. An application takes two.
 applicationPorts: 20
 
-# Metrics need no credentials, and name what all applications own. A NetworkPolicy admits only this namespace to them.
-metricsNamespace: monitoring
+# Opens port 2381 to this namespace, such as `monitoring`. Its metrics need no credentials, and name what all applications
+# own. Only a NetworkPolicy keeps other pods out, so set this only if your network plugin enforces policies.
+metricsNamespace: ""
 
 # Variables for commands in the members' containers, such as the key for `quorate backup s3://…`.
 envFrom: []

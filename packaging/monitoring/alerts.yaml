@@ -233,14 +233,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot open the port of the cache {{ $labels.cache }}."
       - alert: QuorateNoBackup
-        expr: max by (job) (quorate_last_backup_timestamp_seconds) == 0
+        expr: max by (job, cluster_identity) (quorate_last_backup_timestamp_seconds) == 0
         for: 36h
         labels: {severity: warning}
         annotations:
           summary: "The cluster {{ $labels.job }} has no record of a complete backup."
       - alert: QuorateBackupOld
         # This allows for a daily run that takes up to 11 hours.
-        expr: time() - (max by (job) (quorate_last_backup_timestamp_seconds) > 0) > 36 * 3600
+        expr: time() - (max by (job, cluster_identity) (quorate_last_backup_timestamp_seconds) > 0) > 36 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:

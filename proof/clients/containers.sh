@@ -14,6 +14,12 @@ for at in 1 2 3; do echo "10.0.0.$at q$at quorate-$((at - 1)).quorate.prod.svc";
 printf '%s\n' "10.0.0.3 $service" '127.0.0.1 localhost' >>hosts
 mount --bind hosts /etc/hosts
 
+# join_again TOKEN
+join_again() {
+    on 1 "$container" compose.yaml q1 join --data-dir /data/member --address q1 \
+        --set certificate-hosts=localhost --replace-lost-disk --no-start <<<"$1"
+}
+
 compose() {
     local at token url
     docker-compose --file "$root/packaging/compose.yaml" config >compose.yaml
@@ -28,9 +34,8 @@ compose() {
     crash 1
     rm -r volumes/q1
     eventually "$container" compose.yaml q2 endpoint health
-    token=$("$container" compose.yaml q2 token | awk '{ print $3 }')
-    eventually on 1 "$container" compose.yaml q1 join "$token" --data-dir /data/member --address q1 \
-        --set certificate-hosts=localhost --replace-lost-disk --no-start
+    token=$("$container" compose.yaml q2 token | awk '{ print $2 }')
+    eventually join_again "$token"
     start 1 "$container" compose.yaml q1
     eventually has_voters 3 "$container" compose.yaml q1
     prints hello "$container" compose.yaml q1 get greeting --print-value-only
@@ -59,12 +64,14 @@ chart() {
     eventually curl -fsS --cacert volumes/quorate-authority/tls.crt https://$service:9000/_health
     cmp volumes/quorate-authority/master.key volumes/data-quorate-2/member/master.key
     eventually first_pod node can-stop quorate-0
+    eventually curl -fsSk https://10.0.0.1:2379/{livez,'readyz?include=caches&include=blocks'}
+    ! curl -fsS http://10.0.0.1:2381/metrics || fail 'the metrics are open by default'
 
     crash 1
     rm -r volumes/data-quorate-0
     render --is-upgrade --set replaceLostDisks=false
     refused 'add --replace-lost-disk' on 1 "$container" chart.yaml quorate-0/join
-    render --is-upgrade --set 'certificateHosts={q2}'
+    render --is-upgrade --set 'certificateHosts={q2}' --set metricsNamespace=monitoring
     ! grep -E '^kind: (Secret|Job|PersistentVolumeClaim)' chart.yaml || fail 'an upgrade would found a cluster'
 
     # Even when it reaches no other member, the first pod waits.
@@ -76,7 +83,7 @@ chart() {
     prints hello first_pod get greeting --print-value-only
     # The upgrade has changed a setting of a member that was set up before.
     eventually curl -fsS --cacert volumes/quorate-authority/tls.crt https://q2:9000/_health
-    for at in 1 2 3; do eventually curl -fsS "http://10.0.0.$at:2381/"{livez,'readyz?include=caches&include=blocks'}; done
+    for at in 1 2 3; do eventually curl -fsS "http://10.0.0.$at:2381/metrics"; done
     crash 1 2 3
 }
 

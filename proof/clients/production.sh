@@ -29,11 +29,11 @@ kafka() {
 }
 
 seven_commands() {
-    local at token
+    local at
     start 1 quorate init --data-dir m1 --address 10.0.0.1 --zone z1 --set listen-metrics-urls=http://127.0.0.1:2381
     eventually grep -q '| quorate join' 1.log
-    token=$(awk '/ quorate join --data-dir/ { print $2 }' 1.log)
-    for at in 2 3 4 5; do start $at quorate join "$token" --data-dir m$at --address 10.0.0.$at --zone z$at; done
+    awk '/ quorate join --data-dir/ { print $2 }' 1.log >token
+    for at in 2 3 4 5; do start $at quorate join --token-file token --data-dir m$at --address 10.0.0.$at --zone z$at; done
     eventually has_voters 5 with m1/admin.env quorate
     with m1/admin.env quorate app create shop >shop.env
     with m5/admin.env quorate app create billing >billing.env
@@ -144,7 +144,7 @@ package_scripts() {
 }
 
 metrics() { on 1 curl -fsS http://127.0.0.1:2381/metrics; }
-last_backup() { metrics | sed -n 's/^quorate_last_backup_timestamp_seconds //p'; }
+last_backup() { metrics | sed -n 's/^quorate_last_backup_timestamp_seconds{.*} //p'; }
 
 own_authorities() {
     local kind authority

@@ -27,7 +27,7 @@ const OUTPUT: &str = "target/package";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The files to install from `packaging/`, each as source, destination, and whether it is executable.
-const FILES: [(&str, &str, bool); 24] = [
+const FILES: [(&str, &str, bool); 25] = [
     ("packaging/backup", "lib/quorate/backup", true),
     ("packaging/serve", "lib/quorate/serve", true),
     ("packaging/quorate.service", "lib/systemd/system/quorate.service", false),
@@ -58,6 +58,11 @@ const FILES: [(&str, &str, bool); 24] = [
     ("packaging/helm/values.yaml", "share/doc/quorate/examples/helm/values.yaml", false),
     ("packaging/kubernetes/quorate.yaml", "share/doc/quorate/examples/kubernetes.yaml", false),
     ("packaging/kubernetes/init.yaml", "share/doc/quorate/examples/kubernetes-init.yaml", false),
+    (
+        "packaging/kubernetes/mirror-files.yaml",
+        "share/doc/quorate/examples/kubernetes-mirror-files.yaml",
+        false,
+    ),
     ("packaging/kubernetes/mirror.yaml", "share/doc/quorate/examples/kubernetes-mirror.yaml", false),
     ("packaging/monitoring/alerts.yaml", "share/doc/quorate/examples/prometheus-alerts.yaml", false),
     ("packaging/monitoring/dashboard.json", "share/doc/quorate/examples/grafana-dashboard.json", false),

@@ -19,7 +19,7 @@
 - --address=$(POD).{{ include "quorate.domain" . }}
 - --authority-cert=/etc/quorate/tls.crt
 - --authority-key=/etc/quorate/tls.key
-- --set=listen-metrics-urls=http://0.0.0.0:2381
+- --set=listen-metrics-urls={{ if .Values.metricsNamespace }}http://0.0.0.0:2381{{ end }}
 - --set=certificate-hosts={{ concat (list $service "localhost") .Values.certificateHosts | join "," }}
 {{- range $flag, $value := .Values.settings }}
 {{- /* JSON writes large numbers without an exponent. */}}

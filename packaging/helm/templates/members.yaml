@@ -20,7 +20,9 @@ spec:
   template:
     metadata:
       labels: {{ include "quorate.labels" . }}
+      {{- if .Values.metricsNamespace }}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "2381"}
+      {{- end }}
     spec:
       {{- include "quorate.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 60
@@ -64,15 +66,22 @@ spec:
             - {name: ETCDCTL_CERT, value: /data/member/tls/admin.pem}
             - {name: ETCDCTL_KEY, value: /data/member/tls/admin-key.pem}
           ports:
+            - {name: client, containerPort: 2379}
             - {name: metrics, containerPort: 2381}
           # A rolling update also waits until the member has loaded its caches, and fetched the blocks that it has missed.
           readinessProbe:
-            httpGet: {path: "/readyz?include=caches&include=blocks", port: metrics}
+            httpGet: {path: "/readyz?include=caches&include=blocks", port: client, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
+          # The port opens once the member has its state. Until then it must not be restarted, however long that takes.
+          startupProbe:
+            httpGet: {path: /livez, port: client, scheme: HTTPS}
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 1000000
           livenessProbe:
-            httpGet: {path: /livez, port: metrics}
+            httpGet: {path: /livez, port: client, scheme: HTTPS}
             timeoutSeconds: 5
             failureThreshold: 6
       volumes:

@@ -43,7 +43,9 @@ spec:
       from:
         - podSelector:
             matchLabels: {{ include "quorate.labels" . }}
+    {{- with .Values.metricsNamespace }}
     - ports: [{port: 2381}]
       from:
         - namespaceSelector:
-            matchLabels: {kubernetes.io/metadata.name: {{ quote .Values.metricsNamespace }}}
+            matchLabels: {kubernetes.io/metadata.name: {{ quote . }}}
+    {{- end }}

@@ -10,7 +10,7 @@ use quorate_config::{ClusterState, Config};
 use quorate_kv::Directory;
 use quorate_kv::trust::Fingerprint;
 use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder};
-use quorate_node::metrics::family::{Family, Value, one};
+use quorate_node::metrics::family::{Family, Value};
 use quorate_node::ports::{Listener, Port, PortOpener};
 use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::workers::report_failure;
@@ -197,9 +197,16 @@ impl Service for Operations {
     }
 
     fn metrics(&self) -> Vec<Family> {
-        let backup_seconds = self.cluster.directory().administration().last_backup_ms / 1000;
-        let help = "When the last complete backup began; 0 if none is recorded";
-        let backup = one(Gauge, "quorate_last_backup_timestamp_seconds", help, backup_seconds as i64);
+        let directory = self.cluster.directory();
+        // Several clusters can share a job of Prometheus, and one's backup must not hide that another has none.
+        let labels = vec![("cluster_identity", format!("{:x}", directory.lineage().cluster))];
+        let backup_seconds = directory.administration().last_backup_ms / 1000;
+        let backup = Family {
+            name: "quorate_last_backup_timestamp_seconds",
+            help: "When the last complete backup began; 0 if none is recorded",
+            kind: Gauge,
+            samples: vec![(labels, Value::Number(backup_seconds as i64))],
+        };
         let auth = self.cluster.users().unwrap_or_default();
         let samples = Vec::from_iter(
             auth.applications()

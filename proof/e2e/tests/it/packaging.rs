@@ -73,6 +73,24 @@ fn alerts_and_the_dashboard_name_metrics_that_exist() {
     serde_json::from_str::<serde_json::Value>(&read("monitoring/dashboard.json")).expect("JSON");
 }
 
+/// The configuration of `quorate init` is in the data directory, so it is lost with the disk.
+#[test]
+fn the_service_founds_no_cluster_unless_its_members_are_named() {
+    let prefix = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| prefix.path().join(name);
+    ["bin", "lib/quorate", "data"].iter().for_each(|name| fs::create_dir_all(path(name)).expect(name));
+    symlink("/bin/true", path("bin/quorate")).expect("a link");
+    symlink(folder().join("serve"), path("lib/quorate/serve")).expect("a link");
+    let serve = |data: &Path, members: &str| {
+        let mut command = Command::new("sh");
+        command.arg(path("lib/quorate/serve")).env("ETCD_DATA_DIR", data);
+        output(command.env("ETCD_INITIAL_CLUSTER", members)).status.code()
+    };
+    assert_eq!([serve(&path("data"), ""), serve(&path("missing"), "")], [Some(2); 2]);
+    assert_eq!(serve(&path("data"), "default=http://localhost:2380"), Some(0));
+    assert_eq!(serve(&start(1).data_dir(0), ""), Some(0), "a member that exists starts again");
+}
+
 /// Runs the backup script as its systemd unit does. Returns whether it succeeded.
 fn back_up(endpoint: &str, home: &Path) -> bool {
     let path = format!("{}:{}", home.display(), std::env::var("PATH").unwrap_or_default());

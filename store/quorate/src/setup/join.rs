@@ -26,17 +26,18 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The lifetime of a token that the command makes itself. It allows for clocks that differ.
 const OWN_TOKEN_SECONDS: u64 = 3600;
+const TOKEN_IN_ARGUMENTS: &str = "other users of this machine can read a token among the arguments: revoke \
+                                  it, and pass a new one as in `echo TOKEN | quorate join`, or in --token-file";
 
 /// Make this machine a member of a cluster of `quorate init`
 ///
-/// It writes a configuration, and then serves. Run again, it only serves.
+/// It reads the token of `quorate init` or `quorate token` from standard input, writes a configuration, and
+/// then serves. Run again, it only serves.
 #[derive(Debug, clap::Args)]
 pub struct Join {
-    /// What `quorate init` or `quorate token` has printed. Other users of the machine can read it here, so
-    /// leave it out, and write it to standard input. With --authority-key, the addresses of members instead,
-    /// separated by commas
+    /// With --authority-key, the addresses of members, separated by commas. No token is needed then
     #[arg(conflicts_with = "token_file")]
-    token: Option<String>,
+    members: Option<String>,
     /// Read the token from this file
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -89,6 +90,9 @@ impl Join {
     }
 
     fn set_up(&self) -> Result<()> {
+        if self.members.as_ref().is_some_and(|it| it.parse::<JoinToken>().is_ok()) {
+            return Err(TOKEN_IN_ARGUMENTS.into());
+        }
         let machine = &self.machine;
         let config = machine.settings(|_| {}).resolve()?;
         check_ports(&config)?;
@@ -188,7 +192,7 @@ impl Join {
         let text = match &self.token_file {
             Some(path) => std::fs::read_to_string(path)
                 .map_err(|error| ClientError::Io { what: path.display().to_string(), error })?,
-            None => self.token.as_ref().unwrap_or_else(|| self.input.get_or_init(read_token)).clone(),
+            None => self.members.as_ref().unwrap_or_else(|| self.input.get_or_init(read_token)).clone(),
         };
         match (text.parse::<JoinToken>(), self.machine.own_authority()?) {
             (Err(_), Some(authority)) => {

@@ -19,8 +19,9 @@ fn the_pods_of_the_daemon_sets_form_rings() {
 }
 
 fn documents(kind: &str) -> Vec<Yaml> {
-    let all = YamlLoader::load_from_str(&read("kubernetes/mirror.yaml")).expect("YAML");
-    all.into_iter().filter(|document| document["kind"].as_str() == Some(kind)).collect()
+    let files = ["kubernetes/mirror.yaml", "kubernetes/mirror-files.yaml"].map(read);
+    let all = files.iter().flat_map(|text| YamlLoader::load_from_str(text).expect("YAML"));
+    all.filter(|document| document["kind"].as_str() == Some(kind)).collect()
 }
 
 /// A client of an origin's port downloads with the mirror's address.

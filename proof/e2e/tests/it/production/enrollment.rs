@@ -8,6 +8,7 @@ use serde_json::json;
 use super::application::KINDS;
 use super::machine::{CLIENT_PORT, Machine, cluster, token_of};
 use super::{assert_fails, retry};
+use crate::common::refused;
 
 #[test]
 fn a_machine_is_set_up_once_and_bad_tokens_are_refused_with_their_cause() {
@@ -46,6 +47,10 @@ fn a_machine_is_set_up_once_and_bad_tokens_are_refused_with_their_cause() {
     first.await_voters(1);
 
     assert_fails(second.set_up("join"), "not a token");
+    let address = second.address.to_string();
+    let exposed =
+        refused(&["join", &token, "--no-start", "--data-dir", &second.path(""), "--address", &address], 1);
+    assert!(exposed.contains("among the arguments"), "{exposed}");
     second.set_up_as_printed(&first.ok("token")).expect("set up");
     // A member that has not started costs no majority.
     first.ok("put greeting again");

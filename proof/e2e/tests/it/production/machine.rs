@@ -73,9 +73,18 @@ impl Machine {
         std::fs::read_to_string(self.path(name)).expect(name)
     }
 
+    /// A token in the line is passed in a file.
     fn setup_command(&self, line: &str) -> Command {
+        let argument = |word: &str| {
+            if !word.starts_with("Q1.") {
+                return word.to_owned();
+            }
+            let file = self.folder.path().join("token");
+            std::fs::write(&file, word).expect("written");
+            format!("--token-file={}", file.display())
+        };
         let mut command = quorate();
-        command.args(line.split_whitespace()).args(SETTINGS.split(' '));
+        command.args(line.split_whitespace().map(argument)).args(SETTINGS.split(' '));
         command.args(["--data-dir", &self.path(""), "--address", &self.address.to_string()]);
         command
     }
