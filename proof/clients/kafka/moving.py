@@ -145,7 +145,7 @@ def check_move(source: Source, target: Quorate) -> Iterator[str]:
     application = prepare(source)
     follow = [str(target.options.program), "topic", "follow", f"--endpoints={target.endpoints(target.servers)}"]
     follow += [f"--from=127.0.0.1:{source.base + 2},127.0.0.1:{source.base + 5}"]
-    follow += [f"--from-config={source.work}/client.properties"]
+    follow += [f"--from-config={source.work}/client.properties", "--accept-open-target"]
 
     def work(left: int = 0) -> None:
         application.write()

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use quorate_api::proto::etcdserverpb::AuthStatusRequest;
 use quorate_api::proto::quorate as pb;
 use quorate_cli::output::with_commas;
 use quorate_cli::{Context, counted, escaped, interrupted};
@@ -54,6 +55,10 @@ pub(super) struct Follow {
     /// Go on if the source has deleted records or tombstones before they were copied
     #[arg(long)]
     accept_loss: bool,
+    /// Copy from a source that needs a login although authentication is off here, so that every client can
+    /// read the topics
+    #[arg(long)]
+    accept_open_target: bool,
 }
 
 fn error(failure: &Failure) -> ClientError {
@@ -106,6 +111,21 @@ impl Follow {
             .map_err(|why| ClientError::Input(format!("{what}: {why}")))
     }
 
+    /// Fails if the source is reached with a login, and the clients of this cluster need none.
+    async fn check_protection(&self, context: &Context, source: &Security) -> Result<(), ClientError> {
+        let has_certificate = source.tls.as_ref().is_some_and(|tls| tls.certificate.is_some());
+        let has_login = source.login.is_some() || has_certificate;
+        if !has_login || self.accept_open_target || context.client.read(&AuthStatusRequest {}).await?.enabled
+        {
+            return Ok(());
+        }
+        Err(ClientError::Input(
+            "the source is reached with a login, and this cluster has authentication off, so every client \
+             could read the copies: turn it on, or add --accept-open-target; nothing was copied"
+                .into(),
+        ))
+    }
+
     async fn follow(&self, context: &Context) -> Result<(), ClientError> {
         let mode = self.mode();
         let options = Options {
@@ -114,7 +134,9 @@ impl Follow {
             accepts_loss: self.accept_loss,
             moved_groups: self.moved.clone(),
         };
-        let follower = Follower::new(context.client.clone(), &self.from, self.security()?, options);
+        let security = self.security()?;
+        self.check_protection(context, &security).await?;
+        let follower = Follower::new(context.client.clone(), &self.from, security, options);
         let mut follower = follower.map_err(|it| error(&it))?;
         let clock = Instant::now();
         let mut progress = Progress::default();

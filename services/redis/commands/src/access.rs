@@ -1,13 +1,17 @@
 //! Decides which requests a user may make. One of the user's selectors must allow the whole request.
 
 mod keys;
+mod names;
 
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use quorate_algorithms::glob;
 
 use self::keys::needed_access;
 pub(crate) use self::keys::reports_miss;
+pub(crate) use self::names::key_in_channel;
+use self::names::listed_prefixes;
 use crate::args::is;
 use crate::channels::Topic;
 use crate::command::flags::NO_AUTH;
@@ -15,12 +19,12 @@ use crate::command::{Args, Command};
 use crate::database::Database;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::registry::categories;
+use crate::registry::{by_full_name, categories};
 use crate::server::clients::{describe, user_of};
-use crate::session::{Client, Profile};
+use crate::session::Client;
 use crate::users::User;
 use crate::users::log::Incident;
-use crate::users::selector::{READS, Selector};
+use crate::users::selector::Selector;
 
 const MAX_LOGGED_BYTES: usize = 1024;
 
@@ -41,6 +45,8 @@ pub(crate) enum Source {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Denial {
     Command,
+    /// The request could show the names of keys that the user may not read.
+    Names,
     Key(usize),
     Channel(usize),
 }
@@ -49,13 +55,18 @@ impl Denial {
     /// Returns the kind and the name of what is forbidden.
     fn object<'a>(self, command: &Command, args: Args<'a>) -> (&'static str, &'a [u8]) {
         match self {
-            Denial::Command => ("command", command.name.as_bytes()),
+            Denial::Command | Denial::Names => ("command", command.name.as_bytes()),
             Denial::Key(at) => ("key", args[at]),
             Denial::Channel(at) => ("channel", args[at]),
         }
     }
 
     pub fn explain(self, user: &[u8], command: &Command, args: Args) -> Vec<u8> {
+        if self == Denial::Names {
+            let rest =
+                b" has no permissions to read all keys that this could list; name a prefix that it may read";
+            return [b"User ", user, rest].concat();
+        }
         let (kind, name) = self.object(command, args);
         let verb: &[u8] = if self == Denial::Command { b"run" } else { b"access" };
         [b"User ", user, b" has no permissions to ", verb, b" the '", name, b"' ", kind.as_bytes()].concat()
@@ -69,9 +80,9 @@ impl Denial {
         };
         let reason: &[u8] = match (source, self) {
             (Source::Exec, Denial::Command) => b"execute the command or subcommand",
-            (Source::Exec, Denial::Key(_)) => b"touch the specified keys",
+            (Source::Exec, Denial::Names | Denial::Key(_)) => b"touch the specified keys",
             (Source::Exec, Denial::Channel(_)) => b"access one of the channels used as arguments",
-            (_, Denial::Command) => &self.explain(user, command, args),
+            (_, Denial::Command | Denial::Names) => &self.explain(user, command, args),
             (_, Denial::Key(_)) => b"No permissions to access a key",
             (_, Denial::Channel(_)) => b"No permissions to access a channel",
         };
@@ -114,6 +125,12 @@ impl Selector {
         if !self.allows_command(command, args) {
             return Ok(Some(Denial::Command));
         }
+        for prefix in listed_prefixes(command, args) {
+            db.spend(self.keys.len().saturating_mul(1 + prefix.len() / 16))?;
+            if !self.can_read_prefix(prefix) {
+                return Ok(Some(Denial::Names));
+            }
+        }
         let mut outcome = Ok(None);
         command.for_each_key(args, &mut |at| {
             // A script may ask for the rights of a request that is too short to have this key.
@@ -147,6 +164,30 @@ impl User {
         }
         Ok(Some(greatest))
     }
+
+    /// Returns true if one selector allows both the command `name`, with this first argument, and `the_rest`.
+    fn can_run(&self, name: &[u8], first: &[u8], the_rest: impl Fn(&Selector) -> bool) -> bool {
+        by_full_name(name).is_some_and(|command| {
+            self.selectors().any(|it| it.allows_command(command, &[name, first]) && the_rest(it))
+        })
+    }
+
+    /// Returns true if the user could begin all that a client receives without asking.
+    fn can_keep_streams(&self, client: &Client) -> bool {
+        let can_subscribe = |(topic, name): (Topic, Bytes)| match topic {
+            Topic::Channel => self.can_run(b"subscribe", &name, |it| it.allows_channel(&name, false)),
+            Topic::Pattern => self.can_run(b"psubscribe", &name, |it| it.allows_channel(&name, true)),
+            Topic::ShardChannel => self.can_run(b"ssubscribe", &name, |it| it.allows_channel(&name, false)),
+            Topic::Monitor => self.can_run(b"monitor", b"", |_| true),
+        };
+        let can_track =
+            |keys: &dyn Fn(&Selector) -> bool| self.can_run(b"client|tracking", b"tracking", keys);
+        client.all_subscriptions().all(can_subscribe)
+            && client.tracking.as_ref().is_none_or(|tracking| {
+                can_track(&|_| true)
+                    && tracking.prefixes.iter().all(|prefix| can_track(&|it| it.can_read_prefix(prefix)))
+            })
+    }
 }
 
 impl Engine {
@@ -158,15 +199,15 @@ impl Engine {
         args: Args,
         source: Source,
     ) -> Result {
-        let Some(denial) = self.denial(&client.profile, command, args)? else { return Ok(()) };
+        let Some(denial) = self.denial(client, command, args)? else { return Ok(()) };
         self.log_denial(client, user_of(client), denial.object(command, args), source)?;
         Err(denial.error(user_of(client), command, args, source))
     }
 
     /// Returns why a client may not make a request. Fails if it has not logged in.
-    pub(crate) fn denial(&self, profile: &Profile, command: &Command, args: Args) -> Result<Option<Denial>> {
-        match self.users.of(profile) {
-            _ if profile.origin.is_operator || command.has(NO_AUTH) => Ok(None),
+    pub(crate) fn denial(&self, client: &Client, command: &Command, args: Args) -> Result<Option<Denial>> {
+        match self.users.of(client) {
+            _ if client.profile.origin.is_operator || command.has(NO_AUTH) => Ok(None),
             Some(user) if user.root.is_unrestricted() => Ok(None),
             Some(user) => user.denial(&self.db, command, args),
             None => Err("NOAUTH Authentication required.".into()),
@@ -174,27 +215,21 @@ impl Engine {
     }
 
     /// Returns true if a request may also read keys that it does not name.
-    pub(crate) fn may_read_all_keys(&self, profile: &Profile, command: &Command, args: Args) -> Result<bool> {
-        for selector in self.users.of(profile).into_iter().flat_map(User::selectors) {
-            let reads_all =
-                selector.keys.iter().any(|(pattern, access)| pattern == b"*" && access & READS != 0);
-            if reads_all && selector.denial(&self.db, command, args)?.is_none() {
+    pub(crate) fn may_read_all_keys(&self, client: &Client, command: &Command, args: Args) -> Result<bool> {
+        for selector in self.users.of(client).into_iter().flat_map(User::selectors) {
+            if selector.can_read_prefix(b"") && selector.denial(&self.db, command, args)?.is_none() {
                 return Ok(true);
             }
         }
-        Ok(profile.origin.is_operator)
+        Ok(client.profile.origin.is_operator)
     }
 
-    /// Returns true if a client must be closed, because its user is gone or has lost one of its channels.
+    /// Returns true if a client must be closed, because its login has ended, or because its user has lost the
+    /// right to one of its subscriptions, its `MONITOR` or its tracking.
     pub(crate) fn is_revoked(&self, client: &Client) -> bool {
-        match self.users.of(&client.profile) {
+        match self.users.of(client) {
             _ if client.profile.origin.is_operator => false,
-            Some(user) if user.root.has_all_channels() => false,
-            Some(user) => {
-                client.all_subscriptions().filter(|it| it.0 != Topic::Monitor).any(|(topic, name)| {
-                    !user.selectors().any(|selector| selector.allows_channel(&name, topic == Topic::Pattern))
-                })
-            }
+            Some(user) => !user.root.is_unrestricted() && !user.can_keep_streams(client),
             None => client.profile.user.is_some(),
         }
     }

@@ -28,7 +28,7 @@ use crate::contract::{Answer, ClientId, Conditions, Outgoing, Postponed, Respons
 use crate::database::{Backlog, Class, Counters, Database, IS_OPEN, LARGE_REPLY_BYTES};
 use crate::environment::Environment;
 use crate::interpreter::{Busy, Scripting};
-use crate::session::Client;
+use crate::session::{Client, Login};
 use crate::settings::{Durability, Reads, Settings};
 use crate::sharding::{ShardRole, Sharding};
 use crate::slow_log::CommandLog;
@@ -80,6 +80,7 @@ pub struct Engine {
     pub(crate) pinned_bytes: usize,
     /// The protocol of the client whose call is being executed, for the messages that it gets meanwhile.
     is_caller_resp3: bool,
+    caller_login: Option<Login>,
     responses: Vec<Outgoing>,
     backlog: Backlog,
     /// The earliest time of the next round of expiry and eviction.
@@ -122,6 +123,7 @@ impl Engine {
             pending: Vec::new(),
             pinned_bytes: 0,
             is_caller_resp3: false,
+            caller_login: None,
             responses: Vec::new(),
             backlog: Backlog::default(),
             upkeep_ms: 0,
@@ -244,7 +246,7 @@ impl Engine {
 
     /// Adds a client with the session that its connection presents. A subscriber that may have missed a
     /// message gets no more messages, and its first answer closes the connection. The same happens to a
-    /// client whose user is gone or has lost the right to one of the client's channels.
+    /// client whose login has ended, or whose user has lost the right to what it receives.
     ///
     /// # Errors
     /// Fails if the session cannot be decoded.
@@ -314,7 +316,7 @@ impl Engine {
         // This call has a lease, so no other leader can have changed the users before the login.
         client.is_login_provisional = false;
         client.active_ms = conditions.monotonic_ms;
-        self.is_caller_resp3 = client.profile.is_resp3;
+        self.note_caller(&client);
         let answered = if client.wait.is_some() && !requests.is_empty() {
             self.repeat(&mut client)
         } else {
@@ -390,7 +392,7 @@ impl Engine {
             }
             let earlier_responses = self.pending.len();
             let dispatched = self.dispatch(client, request, &args, &mut reply);
-            self.is_caller_resp3 = client.profile.is_resp3;
+            self.note_caller(client);
             self.carry_out_effects_of(None, dispatched == Ok(None));
             self.report_audited(client);
             match dispatched {
@@ -440,7 +442,7 @@ impl Engine {
             consumed: consumed as u32,
             replies: reply.into_bytes().into(),
             session: client.take_update(),
-            is_authenticated: self.users.is_logged_in(&client.profile),
+            is_authenticated: self.users.is_logged_in(client),
             is_subscribed,
             is_tracking: is_tracking || client.is_subscribed() && !is_subscribed,
             closes: client.closes,

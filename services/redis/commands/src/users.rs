@@ -3,6 +3,11 @@
 //! A hash in the hidden database maps each name to lines of text: the user's id, its own rules in the syntax
 //! of Redis's ACL, and one line for each further selector. It has only the SHA-256 of passwords. A new cache
 //! has no user, so only an operator gets in.
+//!
+//! A login is the user's name and id. A change that withdraws a way to log in gives the user another id, and
+//! so ends all its logins, at every shard and under every later leader. The connection that makes the change
+//! stays: the new id contains a digest of it. Giving that connection the new id would not do, since another
+//! shard can learn of the change before the connection does.
 
 pub(crate) mod log;
 pub(crate) mod selector;
@@ -20,17 +25,21 @@ use sha2::{Digest, Sha256};
 use self::log::Log;
 use self::selector::{Applied, NameCheck, Selector, is_separator};
 use crate::args::keyword;
+use crate::contract::ClientId;
 use crate::database::{Database, system_hash};
-use crate::session::{Login, Profile};
+use crate::session::{Client, Login, Profile};
 
 pub(crate) const DEFAULT_USER: &[u8] = b"default";
 
 pub(crate) const KEY: &[u8] = b"users";
 
+/// The low bits of a user's id count its changes. The others are a [`connection_digest`].
+const COUNTER_BITS: u32 = 24;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct User {
-    /// Distinguishes this user from deleted users of the same name, and from itself before the operator
-    /// replaced its password. Clients' sessions may still refer to those.
+    /// Distinguishes this user from deleted users of the same name, and from itself before its logins were
+    /// ended. Clients' sessions may still refer to those.
     id: u64,
     is_enabled: bool,
     needs_no_password: bool,
@@ -130,6 +139,26 @@ impl User {
     fn accepts(&self, hash: &str) -> bool {
         self.needs_no_password || self.password_hashes.iter().any(|known| equal_in_constant_time(known, hash))
     }
+
+    /// Returns true if the user is enabled, and accepts every password that `old` accepts.
+    fn is_successor_of(&self, old: &User) -> bool {
+        let has_all = || old.password_hashes.iter().all(|hash| self.password_hashes.contains(hash));
+        self.is_enabled && (self.needs_no_password || !old.needs_no_password && has_all())
+    }
+}
+
+fn connection_digest(login_id: u64, client: ClientId) -> u64 {
+    let digest = Sha256::new().chain_update(login_id.to_be_bytes()).chain_update(client.to_be_bytes());
+    digest.finalize().iter().take(8).fold(0, |bits, byte| (bits << 8) | u64::from(*byte)) >> COUNTER_BITS
+}
+
+/// Returns the id that ends all logins of the user `name`, except that of `caller`.
+fn next_id(id: u64, name: &[u8], caller: &Client) -> u64 {
+    let digest = match &caller.profile.user {
+        Some(login) if login.name == name => connection_digest(login.id, caller.id),
+        _ => connection_digest(id, ClientId::MAX),
+    };
+    (digest << COUNTER_BITS) | (id.wrapping_add(1) % (1 << COUNTER_BITS))
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
@@ -176,7 +205,11 @@ impl Users {
         self.by_name.contains_key(name)
     }
 
-    pub fn store(&mut self, db: &mut Database, name: &[u8], user: User) {
+    /// Stores a user. If it is disabled, or has lost a password or `nopass`, only `caller` stays logged in.
+    pub fn store(&mut self, db: &mut Database, name: &[u8], mut user: User, caller: &Client) {
+        if let Some(old) = self.by_name.get(name).filter(|old| !user.is_successor_of(old)) {
+            user.id = next_id(old.id, name, caller);
+        }
         db.set_system_field(KEY, name, &user.encode());
         self.changed_at = db.table.position();
         self.by_name.insert(name.into(), user);
@@ -195,20 +228,12 @@ impl Users {
 
     /// Replaces the passwords of the default user. An empty one lets everybody in. The first password
     /// creates that user with all rights. Later ones neither enable it nor change its rights.
-    pub fn set_default_password(&mut self, db: &mut Database, password: &[u8]) {
+    pub fn set_default_password(&mut self, db: &mut Database, password: &[u8], caller: &Client) {
         let first = || User { is_enabled: true, root: Selector::unrestricted(), ..User::default() };
-        let mut user = self.by_name.remove(DEFAULT_USER).unwrap_or_else(first);
+        let mut user = self.by_name.get(DEFAULT_USER).cloned().unwrap_or_else(first);
         user.needs_no_password = password.is_empty();
         user.password_hashes = Vec::from_iter((!password.is_empty()).then(|| hash_password(password)));
-        self.store(db, DEFAULT_USER, user);
-    }
-
-    /// Ends all logins of the default user, unless `password` is empty, or is its only one already.
-    pub fn end_default_logins_unless(&mut self, password: &[u8]) {
-        let user = self.by_name.get_mut(DEFAULT_USER).filter(|_| !password.is_empty());
-        if let Some(user) = user.filter(|user| user.password_hashes != [hash_password(password)]) {
-            user.id = user.id.wrapping_add(1);
-        }
+        self.store(db, DEFAULT_USER, user, caller);
     }
 
     /// Returns true if the default user has no password.
@@ -228,13 +253,15 @@ impl Users {
         Some(Login { name: Bytes::copy_from_slice(name), id: user.id })
     }
 
-    /// Returns the user as which a client has logged in, unless it has been deleted.
-    pub fn of(&self, profile: &Profile) -> Option<&User> {
-        let login = profile.user.as_ref()?;
-        self.by_name.get(&login.name[..]).filter(|user| user.id == login.id)
+    /// Returns the user as which a client has logged in, unless that login has ended.
+    pub fn of(&self, client: &Client) -> Option<&User> {
+        let login = client.profile.user.as_ref()?;
+        let user = self.by_name.get(&login.name[..])?;
+        (user.id == login.id || user.id >> COUNTER_BITS == connection_digest(login.id, client.id))
+            .then_some(user)
     }
 
-    pub fn is_logged_in(&self, profile: &Profile) -> bool {
-        profile.origin.is_operator || self.of(profile).is_some()
+    pub fn is_logged_in(&self, client: &Client) -> bool {
+        client.profile.origin.is_operator || self.of(client).is_some()
     }
 }

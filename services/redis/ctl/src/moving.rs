@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_api::proto::quorate as pb;
+use quorate_cli::incomplete;
 use quorate_client::{Client, ClientError};
+use quorate_resp::Frame;
 use quorate_transfer::{Load, Source};
 use serde_json::json;
 
-use super::{Context, Settings, find, unfinished};
+use super::{Context, Settings, find, reply, request, unfinished};
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Follow {
@@ -30,6 +32,9 @@ pub(super) struct Follow {
     /// For --switch: how long nobody must have written to the source
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     quiet_seconds: u64,
+    /// Copy from a source that needs a password into a cache that admits clients without one
+    #[arg(long)]
+    accept_open_target: bool,
 }
 
 impl Follow {
@@ -39,12 +44,31 @@ impl Follow {
         if !cache.settings.unwrap_or_default().complete {
             return Err(ClientError::Input(unfinished(&self.name)));
         }
+        if source.has_login() && !self.accept_open_target && is_open(&context.client, cache.id).await? {
+            return Err(ClientError::Input(format!(
+                "the source is reached with a password, and the cache has a user without one, so every \
+                 client could read the copy: run `quorate cache set {} --new-password`, or add \
+                 --accept-open-target; nothing was copied",
+                self.name
+            )));
+        }
         let switch = self.switch.then(|| Duration::from_secs(self.quiet_seconds));
         let keys = quorate_transfer::follow(&context.client, cache.id, &source, self.replace, switch).await?;
         let text =
             format!("Cache {} has {keys} keys; later writes to the source are not copied\n", self.name);
         context.output.show(&json!({ "name": self.name, "keys": keys }), text)
     }
+}
+
+/// Returns true if the cache has an enabled user without a password.
+async fn is_open(client: &Client, id: u32) -> Result<bool, ClientError> {
+    let Frame::Array(users) = reply(&client.read(&request(id, &["ACL", "LIST"])).await?)? else {
+        return Err(incomplete("list of users"));
+    };
+    // A line begins with `user`, the name, and the flags.
+    let has_no_password =
+        |line: &[u8]| line.split(|byte| *byte == b' ').skip(2).take(2).eq([&b"on"[..], b"nopass"]);
+    Ok(users.iter().any(|user| matches!(user, Frame::Bulk(line) if has_no_password(line))))
 }
 
 pub(super) fn open(path: &Path) -> Result<File, ClientError> {

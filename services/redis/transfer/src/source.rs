@@ -68,6 +68,10 @@ impl Source {
         })
     }
 
+    pub fn has_login(&self) -> bool {
+        !self.credentials.is_empty()
+    }
+
     /// Returns another node of the same cluster, with the same login.
     pub(crate) fn at(&self, (host, port): (String, u16)) -> Source {
         Source { host, port, ..self.clone() }

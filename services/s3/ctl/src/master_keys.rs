@@ -27,7 +27,8 @@ pub(super) enum Action {
     },
     /// Show which keys are needed, and which members have them
     ///
-    /// This covers the cluster's buckets. Backups from before a rotation also need the older keys.
+    /// This covers the cluster's buckets. While the trash has a bucket, no key counts as unused. Backups from
+    /// before a rotation also need the older keys.
     Status,
     /// Switch all buckets to the first key in the members' files
     ///
@@ -136,10 +137,38 @@ pub(super) fn in_json(lacking: &[Lack]) -> Value {
     lacking.iter().map(|Lack(member, id)| json!({ "member": member, "id": id })).collect()
 }
 
+/// Describes each bucket in the trash, whose master key no call shows or changes. A bucket can enter or leave
+/// the trash while the others are examined, so callers ask before and after that.
+async fn trashed_buckets(context: &Context) -> Result<BTreeSet<String>, ClientError> {
+    let items = match context.client.read(&pb::TrashListRequest {}).await {
+        Err(error) if error.is_unimplemented() => Vec::new(),
+        answer => answer?.items,
+    };
+    let mut found = BTreeSet::new();
+    for item in items {
+        let own = format!("{}/{}", item.kind, item.name);
+        let buckets = item.parts.iter().chain([&own]).filter_map(|part| part.strip_prefix("bucket/"));
+        found.extend(buckets.map(|name| format!("{name} (of {own})")));
+    }
+    Ok(found)
+}
+
+fn in_the_trash(buckets: BTreeSet<String>) -> String {
+    format!(
+        "the trash has buckets that may need an older key: {}; keep all keys until those are gone, or \
+         restore them and rotate again",
+        Vec::from_iter(buckets).join(", ")
+    )
+}
+
 async fn show(context: &Context) -> Result<(), ClientError> {
     let mut status = context.client.read(&pb::FilesStatusRequest {}).await?;
     status.members.sort_by(|a, b| a.name.cmp(&b.name));
+    let mut trashed = trashed_buckets(context).await?;
     let listed = buckets::list(context).await?;
+    trashed.extend(trashed_buckets(context).await?);
+    // A cluster without a current key has never encrypted.
+    let is_trash_in_doubt = !trashed.is_empty() && !listed.master_key.is_empty();
     let is_known = !listed.master_key_unknown && listed.buckets.iter().all(|it| it.settings.is_some());
     let needed = needed(&listed);
     let files =
@@ -153,7 +182,7 @@ async fn show(context: &Context) -> Result<(), ClientError> {
         let members = Vec::from_iter(files().filter(|(_, ids)| ids.iter().any(|it| it == id)).map(|it| it.0));
         let state = match buckets {
             _ if id == listed.master_key => "current",
-            [] if is_known => "unused",
+            [] if is_known && !is_trash_in_doubt => "unused",
             [] => "unknown",
             _ => "needed",
         };
@@ -162,12 +191,14 @@ async fn show(context: &Context) -> Result<(), ClientError> {
     };
     let (rows, keys): (Vec<_>, Vec<_>) = ids.filter(|id| seen.insert(*id)).map(describe).unzip();
     let lacking = lacking(&status, &listed);
+    let has_unknown_key = keys.iter().any(|key| key["state"] == "unknown");
     let json = json!({ "keys": keys, "missing_master_keys": in_json(&lacking) });
     context.output.show_rows(&json, &["KEY", "STATE", "BUCKETS", "MEMBERS"], &rows, with_commas)?;
     eprint!("{}", in_words(&lacking));
     Err(ClientError::Input(match status.members.iter().find(|member| member.buckets.is_none()) {
         _ if !lacking.is_empty() => "not every member can read the encrypted objects".into(),
         _ if !is_known => "a bucket does not answer, and may need any of these keys".into(),
+        _ if has_unknown_key => in_the_trash(trashed),
         Some(member) => {
             format!("{} does not report its keys: see `quorate status` and `quorate upgrade`", member.name)
         }
@@ -177,6 +208,7 @@ async fn show(context: &Context) -> Result<(), ClientError> {
 
 async fn rotate(context: &Context, force: Force) -> Result<(), ClientError> {
     let id = force.client(context).write(&pb::MasterKeyRotateRequest {}).await?.id;
+    let mut trashed = trashed_buckets(context).await?;
     let mut changed = 0;
     let mut failed = 0;
     for bucket in buckets::list(context).await?.buckets {
@@ -198,6 +230,10 @@ async fn rotate(context: &Context, force: Force) -> Result<(), ClientError> {
         )));
     }
     let buckets = counted(changed, "bucket");
+    trashed.extend(trashed_buckets(context).await?);
+    if !trashed.is_empty() {
+        return Err(ClientError::Input(format!("{buckets} switched, but {}", in_the_trash(trashed))));
+    }
     let text =
         format!("The master key is {id}; {buckets} switched. Earlier backups still need the older keys.\n");
     context.output.show(&json!({ "id": id, "changed": changed }), text)

@@ -68,7 +68,8 @@ impl Source {
     }
 
     fn line(&self) -> String {
-        format!("cache follow jobs --switch --quiet-seconds 3 --from redis://:p%40ss@127.0.0.1:{}", self.port)
+        let url = format!("redis://:p%40ss@127.0.0.1:{}", self.port);
+        format!("cache follow jobs --accept-open-target --switch --quiet-seconds 3 --from {url}")
     }
 
     /// Starts `quorate cache follow`, and keeps writing to the source until `work` returns. Returns the
@@ -265,6 +266,18 @@ fn a_source_that_forbids_replicas_is_scanned_and_a_partial_cluster_is_refused() 
 }
 
 #[test]
+fn a_source_with_a_password_is_copied_only_into_a_cache_with_one() {
+    let Some(mut source) = Source::start("REDIS_SERVER", "") else { return };
+    let cluster = start(setup(1), "");
+    source.run("SET secret 1");
+    let line = source.line().replace(" --accept-open-target", "");
+    assert_refused(&cluster, &line, "--accept-open-target");
+    assert_eq!(retry(&cluster, 0, "DBSIZE"), "0");
+    json(&cluster, 0, "cache set jobs --new-password");
+    assert_eq!(json(&cluster, 0, &line)["keys"], 1);
+}
+
+#[test]
 fn a_cache_is_complete_only_with_all_of_its_file() {
     let Some(mut source) = Source::start("VALKEY_SERVER", "") else { return };
     let cluster = Cluster::start(setup(1));
@@ -316,7 +329,7 @@ fn a_save_at_a_scanned_source_hides_no_write() {
     source.run("SET n 1; SAVE; ACL SETUSER default -psync");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("redis://:p%40ss@{}", listener.local_addr().expect("an address"));
-    let line = format!("cache follow jobs --replace --switch --from {url}");
+    let line = format!("cache follow jobs --accept-open-target --replace --switch --from {url}");
     let relays = std::thread::spawn(move || {
         relay(&listener, &mut source, "SET n 2; SAVE");
         relay(&listener, &mut source, "GET n; SAVE");

@@ -228,6 +228,27 @@ fn the_status_names_each_secret_on_a_removed_members_disk_until_it_is_replaced()
 }
 
 #[test]
+fn no_master_key_is_unused_while_the_trash_has_a_bucket() {
+    let [first] = cluster("");
+    let encrypted = Request::new("PUT", "/shop/k").header("x-amz-server-side-encryption", "AES256");
+    assert_eq!(first.create_app("shop").s3().send(&encrypted).expect("an answer").status, 200);
+    first.ok("app delete shop");
+    first.ok("files master-key status");
+    first.ok(&format!("files master-key generate {}", first.path("master.key")));
+    // The status fails once the member has read the file, and so has a key that is not the current one.
+    await_failure(|| first.run("files master-key status"));
+    for action in ["rotate", "status"] {
+        assert_fails(first.run(&format!("files master-key {action}")), "shop (of app/shop)");
+    }
+    let old_state = || first.json("files master-key status")["keys"][1]["state"].clone();
+    first.ok("trash restore app/shop");
+    retry(|| first.run("files master-key status"));
+    assert_eq!(old_state(), "needed");
+    first.ok("files master-key rotate");
+    assert_eq!(old_state(), "unused");
+}
+
+#[test]
 fn a_copy_of_a_present_members_disk_opens_nothing_once_the_authority_is_replaced() {
     let [first, second] = cluster("");
     let disk = Disk::of(&second);

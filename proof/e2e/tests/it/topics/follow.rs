@@ -136,6 +136,31 @@ fn a_source_that_does_not_serve_topics_by_id_is_refused() {
     assert_eq!(ok(target, 0, "topic read t"), "a\n");
 }
 
+#[test]
+fn a_source_with_a_login_is_copied_only_into_a_cluster_with_authentication() {
+    let [source, target] = &[start(1), start(1)];
+    let mut there = client(source, &[0]);
+    there.create_topic("t", 1, &[]);
+    there.producer("t", 0).send(&mut there, &["a"]);
+    let enable = |cluster| {
+        for line in ["user add root:word", "user grant-role root root", "auth enable"] {
+            ok(cluster, 0, line);
+        }
+    };
+    enable(source);
+    let file = target.home().join("client.properties");
+    let login =
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=root\nsasl.password=word";
+    std::fs::write(&file, login).expect("a file");
+    let line = follow(source, &format!("--once --from-config {}", file.display()));
+    assert_refused(target, 0, &line, "--accept-open-target");
+    assert_eq!(shown(target, 0, "topic list")["topics"], serde_json::json!([]));
+    ok(target, 0, &format!("{line} --accept-open-target"));
+    assert_eq!(ok(target, 0, "topic read t"), "a\n");
+    enable(target);
+    ok(target, 0, &format!("{line} --user root:word"));
+}
+
 mod long {
     use super::*;
 

@@ -30,11 +30,24 @@ fn a_login_holds_at_all_shards_until_it_is_reset() {
     let mut world = World::new(true);
     world.configure("requirepass", "old");
     world.check(1, "AUTH old; WATCH c", "OK; OK");
-    world.everywhere(&["ACL", "SETUSER", "default", "resetpass", ">new"]);
+    world.everywhere(&["ACL", "SETUSER", "default", ">new"]);
     world.check(1, "INCR a; CLIENT SETNAME n; MULTI; INCR c; EXEC", "1; OK; OK; QUEUED; [1]");
     world.check(1, "RESET; GET a; AUTH new; GET a", "RESET; NOAUTH; OK; 1");
     world.check(2, "AUTH new; CLIENT KILL ID 1", "OK; 1");
     assert!(world.closed.contains(&1));
+}
+
+#[test]
+fn a_new_password_closes_all_but_its_author_at_all_shards() {
+    let mut world = World::new(true);
+    world.configure("requirepass", "old");
+    (1..3).for_each(|client| world.check(client, "AUTH old; MGET a b c", "OK; [nil nil nil]"));
+    world.ask(1, "CONFIG SET requirepass new");
+    (1..3).for_each(|shard| world.share_with(shard));
+    world.settle();
+    world.routers[1].on_shared(Ok(()));
+    world.check(1, "MGET a b c", "OK; [nil nil nil]");
+    assert_eq!(world.closed, BTreeSet::from([2]));
 }
 
 #[test]

@@ -8,10 +8,11 @@ use core::mem::{replace, take};
 use bytes::Bytes;
 
 use super::Engine;
+use crate::access::key_in_channel;
 use crate::channels::{INVALIDATIONS, Message, Topic};
 use crate::contract::{ClientId, Response};
 use crate::database::{Effect, Event, may_match_events};
-use crate::session::Client;
+use crate::session::{Client, Login};
 
 /// The tracked keys may take an eighth as much memory as the data, within these bounds.
 const MIN_TRACKED_BYTES: u64 = 1 << 20;
@@ -84,6 +85,24 @@ impl Engine {
         Some(client.map_or(self.is_caller_resp3, |client| client.profile.is_resp3))
     }
 
+    /// Copies what effects need to know of the caller, which is not among the clients during its call.
+    pub(super) fn note_caller(&mut self, client: &Client) {
+        self.is_caller_resp3 = client.profile.is_resp3;
+        if self.caller_login != client.profile.user {
+            self.caller_login.clone_from(&client.profile.user);
+        }
+    }
+
+    fn can_see_event(&self, login: Option<&Login>, event: &Event) -> bool {
+        self.can_see_key(login, key_in_channel(&event.channel).unwrap_or(&event.payload))
+    }
+
+    fn can_receive_event(&self, id: ClientId, event: &Event, woken: Option<&Client>) -> bool {
+        let Some(slot) = self.clients.get(&id) else { return false };
+        let client = slot.as_deref().or(woken.filter(|client| client.id == id));
+        self.can_see_event(client.map_or(&self.caller_login, |client| &client.profile.user).as_ref(), event)
+    }
+
     fn push(&mut self, mut message: Message, receivers: Vec<ClientId>, woken: Option<&Client>) {
         if message.is_lost() {
             return self.pending.extend(receivers.into_iter().map(|id| (id, Response::Closed)));
@@ -100,8 +119,13 @@ impl Engine {
         let may_take_long = replace(&mut self.db.conditions.may_take_long, true);
         let messages = self.db.messages(Topic::Channel, &event.channel, &event.payload, true);
         self.db.conditions.may_take_long = may_take_long;
+        let has_room = messages.is_ok();
+        for (message, mut ids) in messages.unwrap_or_default() {
+            ids.retain(|id| self.can_receive_event(*id, &event, woken));
+            self.push(message, ids, woken);
+        }
         self.backlog.add(event);
-        messages.map(|all| all.into_iter().for_each(|(message, ids)| self.push(message, ids, woken))).is_ok()
+        has_room
     }
 
     fn close_event_subscribers(&mut self) {
@@ -121,7 +145,8 @@ impl Engine {
         }
         self.db.spend(events.len() * names.len()).ok()?;
         let mut missed = Vec::new();
-        for Event { channel, payload } in events {
+        let visible = events.iter().filter(|event| self.can_see_event(client.profile.user.as_ref(), event));
+        for Event { channel, payload } in visible {
             for (topic, name) in &names {
                 let words: &[&[u8]] = match topic {
                     Topic::Channel if name == channel => &[b"message", channel, payload],

@@ -63,7 +63,7 @@ impl Engine {
         if self.may_log_in_locally() {
             self.users.log_in_without_password(&mut client.profile);
         }
-        if self.needs_leader(&client) || call.has_leader && !self.users.is_logged_in(&client.profile) {
+        if self.needs_leader(&client) || call.has_leader && !self.users.is_logged_in(&client) {
             return None;
         }
         self.db.begin_call(conditions);

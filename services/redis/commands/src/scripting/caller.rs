@@ -70,7 +70,7 @@ impl Caller {
     /// Returns whether the client has the rights for a request, or `None` if there is no such command.
     pub fn is_allowed(&mut self, args: &[&[u8]]) -> Option<bool> {
         let command = args.first().and_then(|_| look_up(args).ok())?;
-        let denial = self.engine.denial(&self.client.profile, command, args);
+        let denial = self.engine.denial(&self.client, command, args);
         if denial == Err(Error::Slow) {
             self.abort = Some(Abort::Time);
         }

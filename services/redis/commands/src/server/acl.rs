@@ -104,7 +104,7 @@ fn set_user(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Re
     if user.text().len() > MAX_RULE_BYTES {
         return Err(TOO_MANY_RULES);
     }
-    engine.users.store(&mut engine.db, name, user);
+    engine.users.store(&mut engine.db, name, user, client);
     close_clients(engine, client, &|engine, other| user_of(other) == name && engine.is_revoked(other));
     reply.ok();
     Ok(())
@@ -128,7 +128,7 @@ fn delete_users(engine: &mut Engine, client: &mut Client, args: Args, reply: &mu
     engine.db.spend(engine.clients.len())?;
     reply.count(args[2..].iter().filter(|name| engine.users.delete(&mut engine.db, name)).count());
     close_clients(engine, client, &|engine, other| {
-        other.profile.user.is_some() && !engine.users.is_logged_in(&other.profile)
+        other.profile.user.is_some() && !engine.users.is_logged_in(other)
     });
     Ok(())
 }

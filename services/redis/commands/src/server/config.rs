@@ -156,11 +156,7 @@ fn set(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) 
         engine.db.set_system_field(SETTINGS_KEY, name.as_bytes(), value.as_bytes());
     }
     if let Some(password) = password {
-        // `quorate cache set` withdraws the old password. A client's command means what it does in Redis.
-        if client.profile.origin.is_operator {
-            engine.users.end_default_logins_unless(password);
-        }
-        engine.users.set_default_password(&mut engine.db, password);
+        engine.users.set_default_password(&mut engine.db, password, client);
         close_clients(engine, client, &|engine, other| engine.is_revoked(other));
     }
     engine.read_settings();

@@ -100,7 +100,7 @@ fn hello(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply
     if let Some((user, password)) = login {
         engine.log_in(client, args[0], user, password)?;
     }
-    if !engine.users.is_logged_in(&client.profile) {
+    if !engine.users.is_logged_in(client) {
         return Err(HELLO_WITHOUT_LOGIN);
     }
     client.profile.name = name;

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use quorate_resp::Reply;
 
 use super::sentinel::events::is_event_channel;
+use crate::access::key_in_channel;
+use crate::args::is;
 use crate::channels::Topic::{self, Channel, Pattern, ShardChannel};
 use crate::command::flags::*;
 use crate::command::{Args, Command, DataFunction, Keys, container, data, server};
@@ -39,8 +41,8 @@ pub(super) static COMMANDS: &[Command] = &[
 ];
 
 static SUBCOMMANDS: &[Command] = &[
-    query("pubsub|channels", -2, |db, args, reply| list_channels(db, Channel, args, reply)),
-    query("pubsub|shardchannels", -2, |db, args, reply| list_channels(db, ShardChannel, args, reply)),
+    server("pubsub|channels", -2, PUBSUB | REPEATABLE | REVERSIBLE, list_channels),
+    server("pubsub|shardchannels", -2, PUBSUB | REPEATABLE | REVERSIBLE, list_channels),
     query("pubsub|numsub", -2, |db, args, reply| count_subscribers(db, Channel, args, reply)),
     query("pubsub|shardnumsub", -2, |db, args, reply| count_subscribers(db, ShardChannel, args, reply)),
     query("pubsub|numpat", 2, count_patterns),
@@ -119,7 +121,10 @@ fn unsubscribe(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut
     Ok(())
 }
 
-fn list_channels(db: &Database, topic: Topic, args: Args, reply: &mut Reply) -> Result {
+fn list_channels(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    let db = &engine.db;
+    let topic = if is(args[1], "channels") { Channel } else { ShardChannel };
+    let is_visible = |key| engine.can_see_key(client.profile.user.as_ref(), key);
     if args.len() > 3 {
         return Err(Error::subcommand_syntax(args));
     }
@@ -127,7 +132,9 @@ fn list_channels(db: &Database, topic: Topic, args: Args, reply: &mut Reply) -> 
     let mark = reply.mark();
     let mut count = 0;
     for name in db.channels.of(topic).keys() {
-        if db.matches(args.get(2).copied().unwrap_or(b"*"), name)? {
+        if db.matches(args.get(2).copied().unwrap_or(b"*"), name)?
+            && key_in_channel(name).is_none_or(is_visible)
+        {
             reply.bulk(name);
             count += 1;
         }

@@ -114,7 +114,7 @@ fn progress(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply
 
 /// The count is compared where requests are declined.
 fn serves(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
-    if !engine.users.is_logged_in(&client.profile) {
+    if !engine.users.is_logged_in(client) {
         return Err("NOAUTH Authentication required.".into());
     }
     reply.ok();

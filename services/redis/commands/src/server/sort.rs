@@ -203,7 +203,7 @@ fn score(text: &[u8]) -> Result<f64> {
 }
 
 fn sort(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
-    let query = Query::parse(args, engine.may_read_all_keys(&client.profile, look_up(args)?, args)?)?;
+    let query = Query::parse(args, engine.may_read_all_keys(client, look_up(args)?, args)?)?;
     if engine.is_shard() {
         query.check_slot(key_slot(args[1]))?;
     }

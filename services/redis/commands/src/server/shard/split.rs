@@ -17,7 +17,7 @@ use crate::registry::resolve;
 use crate::session::Client;
 
 fn check_routed(engine: &Engine, client: &Client) -> Result {
-    if !engine.users.is_logged_in(&client.profile) {
+    if !engine.users.is_logged_in(client) {
         return Err("NOAUTH Authentication required.".into());
     }
     let is_routed = engine.is_shard() && !client.profile.is_in_transaction;

@@ -3,7 +3,7 @@
 use quorate_protocol::Random;
 
 use super::draw::Generator;
-use super::exceptions::is_drawn;
+use super::exceptions::{is_drawn, is_listing_denied};
 use super::frames::{items, text};
 use super::grammar::Grammar;
 use super::request::Request;
@@ -59,6 +59,9 @@ fn rules_allow_what_they_allow_in_redis() {
     let mut compare = |line: &str, words: &Request| {
         let request = Request([Request::new(line).0, words.0.clone()].concat());
         let replies = [subject.call(0, &request), oracle.call(0, &request)].map(|reply| show(&reply));
+        if is_listing_denied(words, &replies[0], &replies[1]) {
+            return;
+        }
         // Redis checks no key at all if it cannot find all of them, as in `PFMERGE` without a source.
         let get_keys = || Request([Request::new("COMMAND GETKEYS").0, words.0.clone()].concat());
         let is_stricter = replies[0].ends_with(" key'") && replies[1] == "OK";

@@ -14,7 +14,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("publish spublish pubsub", "they need subscribers; see `conversations`"),
     ("eval eval_ro evalsha evalsha_ro script", "scripts have no grammar; see `conversations` and `scripts`"),
     ("fcall fcall_ro function", "libraries have no grammar; see `conversations` and `scripts`"),
-    ("acl", "rules have no grammar; see `acl`"),
+    ("acl", "rules have no grammar, and Redis closes fewer clients; see `acl` and `users`"),
     ("dump restore", "payloads have other bytes; see `payloads`"),
     ("object", "it exposes the encoding of a value"),
     ("memcached", "it carries another protocol; see `memcached`"),
@@ -38,6 +38,13 @@ pub fn is_newer_form(request: &Request, theirs: &Frame) -> bool {
     let request = request.unwrapped();
     let is_refused = matches!(theirs, Frame::Error(text) if text.starts_with(b"ERR syntax error"));
     is_refused && request.name() == "bitcount" && request.0.len() == 3
+}
+
+/// Returns true if `ACL DRYRUN` differs because only a cache keeps the names of other keys from a user.
+pub fn is_listing_denied(request: &Request, ours: &str, theirs: &str) -> bool {
+    ["keys", "scan", "randomkey"].contains(&request.word(0).to_lowercase().as_str())
+        && ours.contains("no permissions to read all keys")
+        && theirs == "OK"
 }
 
 /// Returns true if two scores are equal, or differ in one of two ways.
