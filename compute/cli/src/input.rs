@@ -49,8 +49,22 @@ pub fn pairs(cx: &Context, input: &str) -> Option<Dataset<(Text, Text)>> {
 #[track_caller]
 pub fn lines(cx: &Context, input: &str, may_split: bool) -> Dataset<(Text, Text)> {
     match pairs(cx, input) {
-        Some(keys) => keys.map(|(key, value)| (Text::default(), key + "\t" + &value)),
+        Some(keys) => {
+            keys.try_emit(|(key, value), out| line_of(key, &value).map(|line| out((Text::default(), line))))
+        }
         None if may_split => cx.named_text_splits(input),
         None => cx.named_text_file(input),
     }
+}
+
+/// Joins a key and its value into a line. Fails if a command could not tell them from that line.
+fn line_of(key: Text, value: &str) -> Result<Text, String> {
+    const BREAKS: [char; 2] = ['\n', '\r'];
+    let cause = match () {
+        () if key.contains('\t') => "has a tab",
+        () if key.contains(BREAKS) => "has a line break",
+        () if value.contains(BREAKS) => "has a value with a line break",
+        () => return Ok(key + "\t" + value),
+    };
+    Err(format!("the key {key:?} {cause}, so it cannot be given to a command as a line: read it with `sql`"))
 }

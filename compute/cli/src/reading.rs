@@ -80,7 +80,7 @@ impl FileSchema {
                 println!("{}", columns(&layout)?);
             }
             layout.warnings().chain(layout.doubts()).for_each(|warning| println!("{warning}"));
-            layout.columns.iter().filter_map(ColumnLayout::rounding_doubt).for_each(|it| println!("{it}"));
+            layout.columns.iter().filter_map(ColumnLayout::doubt).for_each(|it| println!("{it}"));
             layout.left_out.iter().for_each(|path| println!("{}: not read", path.display()));
         }
         Ok(())

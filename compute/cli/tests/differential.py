@@ -5,7 +5,7 @@
 
 Needs the packages duckdb, pandas and pyarrow. A case is decided by its number. DuckDB is told the types, the separator and the
 lines of the title of each file, so it stands for a careful person; `quorate-compute` is told nothing. A refusal is accepted only
-for a file that has a row with a field too many or too few.
+for a file that has a row with a field too many or too few. Where it asks whether a point separates thousands, it gets the answer.
 """
 
 import argparse
@@ -201,6 +201,8 @@ def answers(program, folder, partitions):
     script = "".join(f"SELECT 0 AS next_query; {query};" for query in QUERIES)
     words = [program, "sql", script, "--table", f"t={folder}", "--format", "json", "--partitions", str(partitions)]
     result = subprocess.run(words, capture_output=True, text=True, check=False, timeout=600)
+    if "may separate thousands" in result.stderr:
+        result = subprocess.run([*words, "--read", "decimal=."], capture_output=True, text=True, check=False, timeout=600)
     if result.returncode:
         return result.stderr
     parts = result.stdout.split('{"next_query":0}\n')[1:]

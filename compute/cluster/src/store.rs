@@ -80,6 +80,13 @@ impl Access {
     }
 
     fn options(&self) -> Result<ConnectOptions, Error> {
+        // `quorate` follows this variable, so ignoring it would read and write the wrong keys.
+        if std::env::var_os("QUORATE_KEYSPACE").is_some() {
+            return Err(Error::new(
+                "QUORATE_KEYSPACE is set, but this program reaches a keyspace only by its address: unset the \
+                 variable, and give the keyspace's port or host name in --endpoints",
+            ));
+        }
         let read = |path: &PathBuf| {
             std::fs::read(path).map_err(|error| Error::new(format!("{}: {error}", path.display())))
         };

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use glob::{Pattern, glob_with};
 
 use crate::matches::{Match, Matches};
-use crate::names::{COMPLETE, exists_already, is_hidden, match_options};
+use crate::names::{COMPLETE, exists_already, is_visible, match_options};
 
 /// Returns the files that match a pattern. If the pattern itself is an existing path, it is taken literally.
 pub fn matching(pattern: &str) -> io::Result<Matches> {
@@ -96,11 +96,19 @@ impl Walk {
             let path = entry.path();
             let kind = entry.file_type()?;
             match () {
-                () if is_hidden(entry.file_name().as_encoded_bytes()) => found.skipped.push(path),
+                () if !is_visible(&entry.file_name().to_string_lossy(), kind.is_dir()) => {
+                    found.hidden.push(path)
+                }
                 () if kind.is_dir() => self.add_folder(found, &path, depth + 1)?,
                 () if path.is_file() => found.files.push(Match { path, depth }),
                 () if kind.is_symlink() => self.links.push(path),
-                () => found.skipped.push(path),
+                () => {
+                    let remedy = "remove it, or name the files with a pattern";
+                    return Err(io::Error::other(format!(
+                        "{} is not a regular file: {remedy}",
+                        path.display()
+                    )));
+                }
             }
         }
         Ok(())

@@ -45,11 +45,11 @@ use crate::s3::Location;
 const PRIVATE: u32 = 0o700;
 
 /// Returns the files that match a pattern. A matching folder stands for all files in it, to any depth. Within
-/// such a folder, names that begin with `.` or `_` are skipped, because they mark incomplete outputs and the
-/// metadata of other tools.
+/// such a folder, incomplete outputs and the metadata of known tools are skipped.
 ///
 /// # Errors
-/// Fails on an I/O error, or if no file matches.
+/// Fails on an I/O error, if no file matches, or if such a folder has any other name that begins with `.` or
+/// `_`, except a folder `_NAME=VALUE`. Such a name may be data, or something that was set aside.
 pub fn find(pattern: &str) -> io::Result<Matches> {
     let found = Location::of(Path::new(pattern)).and_then(|location| match location {
         Some(location) => s3::matching(&location, pattern.ends_with('/')),
@@ -57,6 +57,13 @@ pub fn find(pattern: &str) -> io::Result<Matches> {
     });
     let found = found.map_err(|error| io::Error::other(format!("cannot read {pattern}: {error}")))?;
     let found = found.tidied(Path::new(pattern));
+    if let Some(path) = found.hidden_data() {
+        return Err(io::Error::other(format!(
+            "cannot read {pattern}: {} has a hidden name, but may hold data. Rename or remove it, or name the \
+             files with a pattern, whose wildcards match a leading _ and no leading dot",
+            path.display()
+        )));
+    }
     if found.files.is_empty() {
         let hint = found.skipped.first().map(|path| format!(": {} is left out", path.display()));
         let cause = format!("no file matches {pattern}{}", hint.unwrap_or_default());

@@ -14,16 +14,37 @@ pub fn match_options() -> MatchOptions {
     MatchOptions { require_literal_leading_dot: true, ..MatchOptions::default() }
 }
 
-/// Returns true if `name` begins with `.` or `_`. Such files are skipped when a whole folder is read.
+/// Returns true if `name` begins with `.` or `_`.
 pub fn is_hidden(name: &[u8]) -> bool {
     name.starts_with(b".") || name.starts_with(b"_")
+}
+
+/// Returns true if a file or a subfolder is read when its folder is. `_NAME=VALUE` is a partition's folder.
+pub fn is_visible(name: &str, is_folder: bool) -> bool {
+    !is_hidden(name.as_bytes()) || is_folder && name.starts_with('_') && name.contains('=')
 }
 
 /// Returns true for the names of the bookkeeping files and folders of Hadoop, Spark and table formats. These
 /// are not part of a table's data.
 pub fn is_bookkeeping(name: &str) -> bool {
-    const NAMES: [&str; 5] = ["_metadata", "_common_metadata", "_temporary", "_spark_metadata", "_delta_log"];
-    is_mark(name) || NAMES.contains(&name) || name.starts_with("_committed_") || name.starts_with("_started_")
+    const NAMES: [&str; 6] =
+        ["_metadata", "_common_metadata", "_temporary", "_spark_metadata", "_delta_log", "_change_data"];
+    let is_commit = |prefix: &&str| name.strip_prefix(prefix).is_some_and(|id| id.parse::<u64>().is_ok());
+    is_mark(name)
+        || NAMES.contains(&name)
+        || ["_started_", "_committed_", "_committed_vacuum"].iter().any(is_commit)
+}
+
+/// Returns true if a hidden name is known to hold no data: it is bookkeeping, or belongs to a tool such as
+/// Git, a file manager or an editor.
+pub fn has_no_data(name: &str) -> bool {
+    const NAMES: [&str; 7] =
+        [".git", ".gitattributes", ".gitignore", ".gitkeep", ".keep", ".DS_Store", ".ipynb_checkpoints"];
+    const PREFIXES: [&str; 6] = ["._", ".~lock.", ".nfs0", ".hoodie", ".hive-staging", ".spark-staging"];
+    is_bookkeeping(name)
+        || NAMES.contains(&name)
+        || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        || name.starts_with('.') && name.ends_with(".swp")
 }
 
 /// Returns true if a name is that of a marker such as `_SUCCESS`, a checksum file or an unfinished output.

@@ -16,7 +16,7 @@ use crate::date::{DateOrders, Dates, date};
 use crate::declared;
 use crate::inferred_type::{InferredType, is_boolean};
 use crate::json::{Token, has_lone_surrogate, items, members};
-use crate::layout::ColumnLayout;
+use crate::layout::{ColumnLayout, Grouping};
 use crate::number::{self, NumberType};
 use crate::options::Notation;
 use crate::time::{self, TimeForm, TimestampShape};
@@ -68,6 +68,8 @@ pub struct Column {
     width: Option<usize>,
     /// If set, the column refuses a number that adds to this evidence.
     versions: Option<Versions>,
+    /// Whether the column refuses a value such as 1.234, whose point may separate thousands.
+    refuses_groups: bool,
 }
 
 impl Column {
@@ -79,7 +81,10 @@ impl Column {
             InferredType::Number(shape) => Some(shape.versions).filter(|it| it.can_become_likely(is_decimal)),
             _ => None,
         };
-        Column { width: layout.width, versions, ..column }
+        // No point fits a column of integers anyway, so it is spared the check.
+        let refuses_groups =
+            layout.grouping == Grouping::Unchecked && !matches!(column.builder, Builder::Int64(_));
+        Column { width: layout.width, versions, refuses_groups, ..column }
     }
 
     pub fn new(seen: &InferredType, notation: Notation, is_chosen: bool) -> Self {
@@ -130,7 +135,7 @@ impl Column {
                 Builder::Object { fields, are_valid: NullBufferBuilder::new(0) }
             }
         };
-        Column { builder, notation, is_chosen, width: None, versions: None }
+        Column { builder, notation, is_chosen, width: None, versions: None, refuses_groups: false }
     }
 
     pub fn push_null(&mut self) {
@@ -173,6 +178,7 @@ impl Column {
             return true;
         }
         match &mut self.builder {
+            _ if self.refuses_groups && number::may_be_grouped(text.trim_matches(' ')) => return false,
             Builder::Text(_) if !has_width(text, self.width) => return false,
             Builder::Text(values) => values.append_value(text),
             Builder::Given(values, data_type) if data_type.is_string() => values.append_value(text),

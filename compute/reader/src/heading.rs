@@ -48,7 +48,7 @@ pub struct Heading {
     /// Whether the header begins with `# `, as NumPy writes it.
     pub is_commented: bool,
     pub warnings: Vec<String>,
-    /// Why the guess at the header may be wrong.
+    /// Why the guess at the title or the header may be wrong.
     pub doubts: Vec<String>,
     /// If the first lines may be a title, this is the option that would skip them. An error about the number
     /// of fields suggests this option.
@@ -84,16 +84,32 @@ impl Lines<'_> {
             let (from, to) = (first.line, self.records[heading.title - 1].line);
             let lines =
                 if from == to { format!("line {from} is") } else { format!("lines {from} to {to} are") };
-            heading.warnings.push(format!(
-                "{lines} left out as a title or a comment ({}), and the table begins in line {}. The option skip decides that",
-                quoted(&first.values[0]),
-                next.line
-            ));
+            match self.possible_row(heading.title) {
+                Some(Record { line, .. }) => heading.doubts.push(format!(
+                    "line {line} may be a title or belong to the table. The option skip={} leaves it out, and skip={} keeps it",
+                    next.line - 1,
+                    line - 1
+                )),
+                None => heading.warnings.push(format!(
+                    "{lines} left out as a title or a comment ({}), and the table begins in line {}. The option skip decides that",
+                    quoted(&first.values[0]),
+                    next.line
+                )),
+            }
         }
         if options.has_header.is_none() {
-            heading.doubts = Vec::from_iter(self.doubt_of_header(&heading, options));
+            let doubt = self.doubt_of_header(&heading, options);
+            heading.doubts.extend(doubt);
         }
         heading
+    }
+
+    /// Returns the first record before `end` that could be a row or a header, rather than a title: it has
+    /// several values, or it has separators and the record at `end` could be a row.
+    fn possible_row(&self, end: usize) -> Option<&Record> {
+        let is_possible =
+            |record: &&Record| record.needed() > 1 || record.values.len() > 1 && !self.is_surely_header(end);
+        self.records[..end].iter().filter(|record| !record.is_comment()).find(is_possible)
     }
 
     /// Returns a message if the first line may be a row.

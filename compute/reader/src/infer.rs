@@ -18,7 +18,7 @@ use crate::open::FileEncoding;
 use crate::options::{Format, Notation, Options};
 use crate::records::{Buffer, Fields};
 use crate::split::PART_BYTES;
-use crate::tally::looks_like_number;
+use crate::tally::{has_decimal_comma, looks_like_number};
 use crate::totals::{self, Totals};
 use crate::{declared, number, parquet, partition};
 
@@ -203,7 +203,8 @@ impl Sniffer<'_> {
         };
         let Heading { warnings, doubts, .. } = found.heading.clone();
         let mut file = FileLayout { form, cuts, warnings, doubts, ..file.clone() };
-        rows.conclude(&mut file, self.options, is_last || self.depth == Depth::All);
+        rows.columns.is_sample = !is_last && self.depth == Depth::Sample;
+        rows.conclude(&mut file, self.options, !rows.columns.is_sample);
         Ok(FileSchema { file, columns: rows.columns })
     }
 
@@ -279,17 +280,18 @@ impl Sniffer<'_> {
                     if let Some(chosen) = &mut chosen[at] {
                         chosen.check(value, Column::push).map_err(|cause| self.error(line, cause))?;
                     }
+                    rows.columns.has_decimal_commas =
+                        rows.columns.has_decimal_commas || has_decimal_comma(value);
                     if rows.columns.is_open(at) && !value.trim_matches(' ').is_empty() {
                         self.add_field(rows, at, value, line);
                     }
                 }
                 let label = totals::label(fields.iter(record));
-                rows.has_row_below_empty |= rows.has_empty && line.is_some();
                 if let Some(line) = line {
                     rows.totals.end_row(line, label, fields.get(record, 0) != Some(""));
                 }
             } else if fields.is_empty_row(record.as_bytes(), found.width) {
-                (rows.has_empty, rows.first_empty) = (true, rows.first_empty.or(line));
+                rows.first_empty = rows.first_empty.or(line);
             }
             let lines = memchr::memchr_iter(b'\n', record.as_bytes()).count() as u64;
             line = line.map(|line| line + lines);
@@ -387,10 +389,8 @@ impl Sniffer<'_> {
 #[derive(Default)]
 struct Rows {
     columns: Columns,
-    /// Whether there is a row in which all fields are empty.
-    has_empty: bool,
+    /// The line of the first row in which all fields are empty.
     first_empty: Option<u64>,
-    has_row_below_empty: bool,
     totals: Totals,
 }
 
@@ -401,19 +401,12 @@ impl Rows {
             self.totals.conclude(file, is_whole);
         }
         let is_decided = options.keeps_empty_rows || options.skips_empty_rows;
-        // Only the whole file shows that no row follows. Otherwise a reader stops at the first empty row.
-        file.has_empty_rows = is_decided || self.has_empty && is_whole;
-        let first = self.first_empty.map(|line| format!(", the first in line {line}")).unwrap_or_default();
-        match () {
-            () if is_decided => {}
-            () if self.has_row_below_empty => file.doubts.push(format!(
-                "there are rows without any value{first}. The option empty-rows=skip leaves them out, and \
-                 empty-rows=keep reads them as nulls"
-            )),
-            () if file.has_empty_rows => file.warnings.push(format!(
-                "rows without any value are left out{first}. The option empty-rows=keep keeps them"
-            )),
-            () => {}
+        file.has_empty_rows = is_decided || self.first_empty.is_some();
+        if let Some(line) = self.first_empty.filter(|_| !is_decided) {
+            file.doubts.push(format!(
+                "there are rows without any value, the first in line {line}. The option empty-rows=skip leaves \
+                 them out, and empty-rows=keep reads them as nulls"
+            ));
         }
     }
 }

@@ -163,6 +163,16 @@ pub fn quoted(text: &str) -> String {
     format!("{:?}{}", &text[..end], if end < text.len() { "…" } else { "" })
 }
 
+/// What is known about thousands separators in a column.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub enum Grouping {
+    #[default]
+    None,
+    /// Values beyond the sample could make the column doubtful, so a reader stops at a number like `1.234`.
+    Unchecked,
+    Doubtful(Witness),
+}
+
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct ColumnLayout {
     pub name: String,
@@ -183,6 +193,7 @@ pub struct ColumnLayout {
     pub has_dates_as_text: bool,
     /// The first value with more digits than a floating-point number holds.
     pub rounded: Option<Witness>,
+    pub grouping: Grouping,
     /// For integers and dates, the least and the greatest value that files state. It is only an estimate.
     pub range: Option<(i64, i64)>,
 }
@@ -218,6 +229,21 @@ impl ColumnLayout {
     /// Returns how all values are written, if the column has dates or times of JSON that stay text.
     pub fn time_form(&self) -> Option<TimeForm> {
         if let InferredType::QuotedTime(clock) = self.seen { clock.form } else { None }
+    }
+
+    /// Returns why no query may read the column.
+    pub fn doubt(&self) -> Option<String> {
+        self.rounding_doubt().or_else(|| self.grouping_doubt().filter(|_| self.seen.data_type().is_numeric()))
+    }
+
+    /// Returns why the column may not be read as numbers, if its points may separate thousands.
+    fn grouping_doubt(&self) -> Option<String> {
+        let Grouping::Doubtful(value) = &self.grouping else { return None };
+        let name = &self.name;
+        Some(format!(
+            "the points in {name} may separate thousands, as in {value}. With the option decimal=, they do, and \
+             with decimal=. or type.{name}=double they are decimal points"
+        ))
     }
 
     /// Returns why no query may read the column, if it has doubles that cannot hold one of its values.
@@ -261,6 +287,15 @@ impl Layout {
         self.files
             .iter()
             .flat_map(|file| file.doubts.iter().map(|text| format!("{}: {text}", file.path.display())))
+    }
+
+    /// Checks that the text of the named columns can be cast to numbers.
+    ///
+    /// # Errors
+    /// Fails if the points in one of them may separate thousands.
+    pub fn check_numbers(&self, names: &[&String]) -> Result<(), String> {
+        let mut named = self.columns.iter().filter(|column| names.contains(&&column.name));
+        named.find_map(ColumnLayout::grouping_doubt).map_or(Ok(()), Err)
     }
 
     pub fn schema(&self) -> SchemaRef {

@@ -59,7 +59,7 @@ pub use exact::{exact_cast, is_inexact};
 pub use infer::{Depth, infer};
 pub use inferred_type::InferredType;
 pub use json::Arrangement;
-pub use layout::{ColumnLayout, Error, FileLayout, Form, Layout, Witness};
+pub use layout::{ColumnLayout, Error, FileLayout, Form, Grouping, Layout, Witness};
 pub use objects::{Misfit, ObjectInference, ObjectReader};
 pub use open::{Compression, FileEncoding};
 pub use options::{Format, Notation, Options};

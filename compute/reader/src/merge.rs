@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::dialect::unnamed;
 use crate::inferred_type::InferredType;
 use crate::json;
-use crate::layout::{ColumnLayout, Error, FileLayout, Form, Layout, Witness};
+use crate::layout::{ColumnLayout, Error, FileLayout, Form, Grouping, Layout, Witness};
 use crate::options::Options;
 use crate::tally::Tally;
 use crate::{declared, given, partition};
@@ -18,6 +18,10 @@ pub struct Columns {
     /// For each column, how many values look like numbers and how many do not. This shows whether a text
     /// column has mostly numbers.
     pub tallies: Vec<Tally>,
+    /// Whether some value of a CSV file may be a number with a decimal comma.
+    pub has_decimal_commas: bool,
+    /// Whether only a part of a CSV file was examined.
+    pub is_sample: bool,
     /// The position of each column, by name.
     known: HashMap<String, usize>,
 }
@@ -179,6 +183,7 @@ pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool)
             table.add_file(schema)?
         });
     }
+    mark_grouping(&mut table.all, &schemas, &all_places, options);
     let mut files = vec![];
     for (FileSchema { mut file, columns: own, .. }, places) in schemas.into_iter().zip(all_places) {
         table.add_folders(&mut file, &places, options);
@@ -212,6 +217,49 @@ pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool)
 /// Marks the columns that were inferred as text, although most of their values look like numbers or times.
 pub fn mark_numbers_as_text(columns: &mut [ColumnLayout], tallies: &[Tally]) {
     columns.iter_mut().zip(tallies).for_each(|(column, tally)| tally.mark(column));
+}
+
+/// Marks the columns of CSV files in which `1.234` may be 1234. `places` has the table's column for each
+/// column of each file.
+///
+/// A column is doubtful if, in some file, all its points stand where thousands separators would, and either
+/// that file's separator is `;` or some value of the table has a decimal comma. The opposite case needs no
+/// rule, since `1,234` is text.
+fn mark_grouping(
+    columns: &mut [ColumnLayout],
+    schemas: &[FileSchema],
+    places: &[Vec<Option<usize>>],
+    options: &Options,
+) {
+    if options.has_decimal_point || options.notation.has_decimal_comma {
+        return;
+    }
+    let has_decimal_commas = schemas.iter().any(|schema| schema.columns.has_decimal_commas);
+    let is_sample = schemas.iter().any(|schema| schema.columns.is_sample);
+    for (schema, places) in schemas.iter().zip(places) {
+        let Form::Csv { dialect, .. } = &schema.file.form else { continue };
+        let is_likely = has_decimal_commas || dialect.separator == b';';
+        for (own, place) in schema.columns.all.iter().zip(places) {
+            let Some(column) = place.and_then(|place| columns.get_mut(place)) else { continue };
+            if options.types.contains_key(&column.name) || matches!(column.grouping, Grouping::Doubtful(_)) {
+                continue;
+            }
+            let has_points = match own.seen {
+                InferredType::Nothing => false,
+                InferredType::Number(shape) if !shape.has_decimal_point => shape.fraction.is_some(),
+                _ => continue,
+            };
+            match &own.witness {
+                Some(witness) if has_points && is_likely => {
+                    column.grouping = Grouping::Doubtful(witness.clone())
+                }
+                _ if has_points && is_sample || schema.columns.is_sample => {
+                    column.grouping = Grouping::Unchecked
+                }
+                _ => {}
+            }
+        }
+    }
 }
 
 /// Maps each column of a file to its declared column.

@@ -18,6 +18,8 @@ pub struct Shape {
     pub whole: u8,
     /// The maximum number of digits after the point, among numbers that have a point.
     pub fraction: Option<u8>,
+    /// Whether some number has a point that cannot separate thousands, as that of 1.5 or 0.125.
+    pub has_decimal_point: bool,
     /// Whether some number ends with a zero that a floating-point number would not show, as 5.50 does.
     pub has_zeros: bool,
     /// Whether some number has a form that only floating-point numbers have: 1e9, NaN, inf.
@@ -58,6 +60,7 @@ impl Shape {
         Shape {
             whole: max(self.whole, other.whole),
             fraction: max(self.fraction, other.fraction),
+            has_decimal_point: self.has_decimal_point || other.has_decimal_point,
             has_zeros: self.has_zeros || other.has_zeros,
             is_floating: self.is_floating || other.is_floating,
             is_precise: self.is_precise || other.is_precise,
@@ -127,6 +130,16 @@ fn parts(text: &[u8]) -> Option<Parts<'_>> {
     is_number.then_some(Parts { is_negative, whole, fraction, has_exponent })
 }
 
+/// Returns true if a text has the form `-?[1-9]\d{0,2}\.\d{3}`, so that its point may separate thousands.
+pub fn may_be_grouped(text: &str) -> bool {
+    match text.strip_prefix('-').unwrap_or(text).as_bytes() {
+        [b'1'..=b'9', more @ .., b'.', b'0'..=b'9', b'0'..=b'9', b'0'..=b'9'] => {
+            more.len() <= 2 && more.iter().all(u8::is_ascii_digit)
+        }
+        _ => false,
+    }
+}
+
 /// Returns true if a text is NaN or infinity, as programs print them.
 pub fn is_not_finite(text: &str) -> bool {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
@@ -142,20 +155,25 @@ pub fn shape(text: &str) -> Option<Shape> {
     let Some(Parts { whole, fraction, has_exponent, .. }) = parts(text.as_bytes()) else {
         return is_not_finite(text).then_some(floating);
     };
+    let has_decimal_point = fraction.is_some() && !may_be_grouped(text);
     let is_zero = |digit: &&u8| **digit == b'0';
     let behind = fraction.unwrap_or_default();
     let digits = || whole.iter().chain(behind).skip_while(is_zero).count();
     if has_exponent {
         let value: f64 = text.parse().ok()?;
         let is_rounded = (whole.len() + behind.len() > 15 || value.is_subnormal()) && !is_printed_float(text);
-        return (value.is_finite() && (value != 0.0 || digits() == 0))
-            .then_some(Shape { is_rounded, ..floating });
+        return (value.is_finite() && (value != 0.0 || digits() == 0)).then_some(Shape {
+            has_decimal_point,
+            is_rounded,
+            ..floating
+        });
     }
     let zeros = behind.iter().rev().take_while(is_zero).count();
     let is_precise = whole.len() + behind.len() > 15 && !is_kept_by_float(text);
     Some(Shape {
         whole: whole.len() as u8,
         fraction: fraction.map(|digits| digits.len().max(1) as u8),
+        has_decimal_point,
         has_zeros: behind.len() > 1 && zeros > 0,
         is_floating: false,
         is_precise,
@@ -285,7 +303,8 @@ pub fn with_point(text: &str) -> Option<String> {
     let mut groups = whole.trim_start_matches('-').split('.');
     let first = groups.next().unwrap_or_default();
     let is_grouped = groups.clone().count() > 0;
-    let is_right = !is_grouped || (1..=3).contains(&first.len()) && groups.all(|group| group.len() == 3);
+    let is_first = (1..=3).contains(&first.len()) && !first.starts_with('0');
+    let is_right = !is_grouped || is_first && groups.all(|group| group.len() == 3);
     let is_right = is_right && !fraction.is_some_and(|digits| digits.contains(['.', ',']));
     let fraction = fraction.map(|digits| format!(".{digits}")).unwrap_or_default();
     is_right.then(|| whole.replace('.', "") + &fraction)

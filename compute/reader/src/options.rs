@@ -43,13 +43,15 @@ pub struct Options {
     /// The encoding, named as in HTML: `windows-1252`, `utf-16le`, `shift_jis`.
     pub encoding: Option<String>,
     pub notation: Notation,
+    /// Whether the user has confirmed that points are decimal points, also in a number such as 1.234.
+    pub has_decimal_point: bool,
     /// The types that the user has chosen for single columns (`type.zip=text`), by column name.
     pub types: BTreeMap<String, InferredType>,
     /// Whether all values are read as text, exactly as written.
     pub is_text: bool,
     /// Whether a row with nothing but separators is a row of nulls.
     pub keeps_empty_rows: bool,
-    /// Whether such a row is left out. By default that holds only for those at the end of a file.
+    /// Whether such a row is left out. By default a file that has one is refused.
     pub skips_empty_rows: bool,
     /// Whether a row that holds the sum of the rows above it is read like any other.
     pub keeps_totals: bool,
@@ -112,6 +114,7 @@ impl Options {
             }
             "decimal" => {
                 self.notation.has_decimal_comma = choice(name, value, &[(",", true), (".", false)])?;
+                self.has_decimal_point = !self.notation.has_decimal_comma;
             }
             "dates" => {
                 let dates =

@@ -164,3 +164,10 @@ pub fn looks_like_number(text: &str) -> bool {
     let is_numeric = inner.starts_with(|first: char| first.is_ascii_digit()) && inner.chars().all(is_part);
     is_numeric && !is_code && !is_sorted || !is_numeric && looks_like_date(text)
 }
+
+/// Returns true for values such as `1,5`, `1,234` and `1.234,50 €`.
+pub fn has_decimal_comma(value: &str) -> bool {
+    let is_fraction =
+        |rest: &str| rest.starts_with(|it: char| it.is_ascii_digit()) && !rest.contains(['.', ',']);
+    value.split_once(',').is_some_and(|(_, rest)| is_fraction(rest)) && looks_like_number(value)
+}

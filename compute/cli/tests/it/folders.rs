@@ -1,4 +1,4 @@
-//! Tests that each file of a folder is either read or reported as skipped.
+//! Tests that each file of a folder is read, refused, or known to add no rows.
 
 use crate::shell::Shell;
 
@@ -13,17 +13,52 @@ fn folders_are_read_to_any_depth() {
         ("d/_SUCCESS", ""),
     ]);
     assert_eq!(shell.answer("d", SUM), "x\n7\n");
-    shell.write("d/notes/read-me.txt", "no table");
-    shell.write("d/_old/e.csv", "x\n8\n");
+    shell.write("d/.gitignore", "*");
+    shell.write("d/_temporary/0/_e.csv", "x\n8\n");
     std::os::unix::fs::symlink("late", shell.path("d/latest")).unwrap();
-    assert_eq!(shell.warned("d", SUM, "not read: d/_old, d/latest, d/notes/read-me.txt"), "x\n7\n");
-    assert!(
-        shell
-            .run(&["schema", "d"])
-            .output
-            .contains("d/_old: not read\nd/latest: not read\nd/notes/read-me.txt: not read\n")
-    );
-    assert_eq!(shell.answer("d/_old", SUM), "x\n8\n");
+    assert_eq!(shell.warned("d", SUM, "not read: d/.gitignore, d/_temporary, d/latest"), "x\n7\n");
+    assert_eq!(shell.warned("d/*", SUM, "not read: d/_temporary"), "x\n7\n");
+    assert!(shell.run(&["schema", "d"]).output.contains("d/_temporary: not read\nd/latest: not read\n"));
+    shell.write("d/late/part-00000", "x\n8\n");
+    for pattern in ["d", "d format=csv"] {
+        shell.refused(pattern, SUM, "d/late/part-00000: name those of one, such as d/**/*.csv");
+    }
+}
+
+#[test]
+fn partitions_may_begin_with_an_underscore() {
+    for name in ["_src", "_started_at"] {
+        let shell = Shell::new(&[]);
+        let rows = format!("SELECT * FROM (VALUES (1, 'a'), (2, 'b')) AS v (x, {name})");
+        let said = shell.sql("", &format!("COPY ({rows}) TO 'p/' STORED AS CSV PARTITIONED BY ({name})"));
+        assert!(said.is_success, "{said:?}");
+        shell.write("p/x/c.csv", "x\n4\n");
+        for pattern in ["p", "p/*"] {
+            let query = format!("SELECT sum(x) AS x, max({name}) AS last FROM t");
+            assert_eq!(shell.answer(pattern, &query), "x,last\n7,b\n");
+        }
+    }
+}
+
+#[test]
+fn hidden_names_that_may_hold_data_are_refused() {
+    for (file, hidden) in [
+        ("d/_b.csv", "d/_b.csv"),
+        ("d/.b.csv", "d/.b.csv"),
+        ("d/_old/b.csv", "d/_old"),
+        ("d/late/_started_jobs.csv", "d/late/_started_jobs.csv"),
+    ] {
+        let shell = Shell::new(&[(file, "x\n2\n")]);
+        let cause = format!("{hidden} has a hidden name");
+        let declared = format!("CREATE EXTERNAL TABLE t (x INT) STORED AS CSV LOCATION 'd'; {SUM}");
+        shell.refused("", &declared, &cause);
+        shell.write("d/a.csv", "x\n1\n");
+        shell.refused("d", SUM, &cause);
+        let said = shell.run(&["mapreduce", "--input", "d", "--map", "cat", "--reduce", "cat"]);
+        assert!(!said.is_success && said.errors.contains(&cause), "{said:?}");
+        assert_eq!(shell.answer(hidden, SUM), "x\n2\n");
+        assert_eq!(shell.answer("d/**/*", SUM), if file == "d/.b.csv" { "x\n1\n" } else { "x\n3\n" });
+    }
 }
 
 #[test]
@@ -53,7 +88,10 @@ fn rows_are_neither_left_out_nor_read_twice() {
     shell.refused("broken", SUM, "broken/b.csv is a broken link");
     shell.write("old/late/c.json", "{\"x\":4}");
     shell.refused("old", SUM, "files of several formats");
-    assert_eq!(shell.warned("old format=csv", SUM, "not read: old/late/c.json"), "x\n2\n");
+    shell.refused("old format=csv", SUM, "files of several formats");
+    shell.write("piped/a.csv", "x\n1\n");
+    assert!(std::process::Command::new("mkfifo").arg(shell.path("piped/b.csv")).status().unwrap().success());
+    shell.refused("piped", SUM, "piped/b.csv is not a regular file");
 }
 
 #[test]
@@ -62,6 +100,9 @@ fn pictures_below_a_folder_of_text_are_left_out() {
     shell.write("d/more/c.png", b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR");
     let said = shell.run(&["run", "word-count", "d"]);
     assert!(said.output == "one\t2\n" && said.errors.contains("not read: d/more/c.png"), "{said:?}");
+    shell.write("d/more/e.log", "\0\0one\n");
+    let said = shell.run(&["run", "word-count", "d"]);
+    assert!(!said.is_success && said.errors.contains("d/more/e.log is not text"), "{said:?}");
 }
 
 #[test]

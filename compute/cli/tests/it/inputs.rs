@@ -58,7 +58,7 @@ fn records_of_more_than_a_mebibyte() {
 
 #[test]
 fn a_folder_means_its_visible_files() {
-    let folder = folder(&[("b", b"2"), ("a", b"1\n"), (".hidden", b"x"), ("_note", b"x")]);
+    let folder = folder(&[("b", b"2"), ("a", b"1\n"), (".gitignore", b"x"), ("_SUCCESS", b"x")]);
     std::fs::create_dir(folder.path().join("below")).unwrap();
     for cx in &*CONTEXTS {
         assert_eq!(cx.text_file(&below(&folder, "")).collect().unwrap(), ["1", "2"]);

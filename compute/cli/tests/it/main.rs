@@ -32,6 +32,7 @@ mod sorting;
 mod streaming;
 mod tables;
 mod temporary;
+mod thousands;
 mod topics;
 mod totals;
 mod values;

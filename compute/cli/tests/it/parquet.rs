@@ -163,7 +163,7 @@ fn damaged_files_are_errors() {
 #[test]
 fn a_cluster_reads_alike_and_tells_its_client() {
     let cluster = Cluster::start(env!("CARGO_BIN_EXE_quorate-compute").into(), 1);
-    let shell = Shell::new(&[("d/_notes", "")]);
+    let shell = Shell::new(&[("d/_metadata", "")]);
     shell.write("d/y=1/a.parquet", of_query("SELECT named_struct('a', 1) AS s, 'NaN'::DOUBLE AS x"));
     shell.write("d/y=2/a.parquet", of_query("SELECT named_struct('b', 'é') AS s, 3 AS x"));
     let table = format!("t={}", shell.path("d").display());
@@ -176,7 +176,7 @@ fn a_cluster_reads_alike_and_tells_its_client() {
     ]);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(String::from_utf8_lossy(&output.stdout), "\tNaN\t-2\né\t3.0\t-4\n", "{errors}");
-    assert!(errors.contains("warning: not read: ") && errors.contains("d/_notes"), "{errors}");
+    assert!(errors.contains("warning: not read: ") && errors.contains("d/_metadata"), "{errors}");
     let error =
         cluster.error(&["sql", "SELECT y + 9223372036854775806 FROM t", "--table", &table, "--cluster"]);
     assert!(error.contains("integer overflow: 2 + 9223372036854775806"), "{error}");

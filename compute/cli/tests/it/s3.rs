@@ -100,8 +100,19 @@ fn a_large_object_is_read_in_pieces_and_written_in_parts() {
 #[test]
 fn patterns_mean_what_they_mean_on_a_disk() {
     let (cluster, bucket) = start();
-    let files =
-        ["a.txt", "b.log", "_note", ".dot", "[x]", "x", "d/c.txt", "d/e/f.txt", "d/_g", ".h/i.txt", "j/k/l"];
+    let files = [
+        "a.txt",
+        "b.log",
+        "_SUCCESS",
+        ".keep",
+        "[x]",
+        "x",
+        "d/c.txt",
+        "d/e/f.txt",
+        "d/_metadata",
+        ".git/i.txt",
+        "j/k/l",
+    ];
     let lines = files.map(|name| format!("{name}\n"));
     let folder = put_both(&bucket, &std::array::from_fn::<_, 11, _>(|at| (files[at], lines[at].as_bytes())));
     let read = |root: &str, pattern: &str| {
@@ -118,6 +129,11 @@ fn patterns_mean_what_they_mean_on_a_disk() {
             read(folder.path().to_str().unwrap(), pattern),
             "{pattern}"
         );
+    }
+    let other = put_both(&bucket, &[("p/_src=a/b", b"b\n" as &[u8]), ("q/_c", b"c\n"), ("q/d", b"d\n")]);
+    for root in ["s3://data/in", other.path().to_str().unwrap()] {
+        assert_eq!(read(root, "p").0, "b\t1");
+        assert!(read(root, "q").1.contains("/q/_c has a hidden name"));
     }
     // The pattern matches the file twice, directly and through its folder, but the file is read once.
     for root in ["s3://data/in", folder.path().to_str().unwrap()] {

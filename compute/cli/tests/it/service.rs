@@ -244,6 +244,31 @@ fn keys_are_read_at_one_revision_and_written() {
 }
 
 #[test]
+fn keys_are_not_taken_from_another_keyspace() {
+    let mut cluster = Cluster::without_processes(program());
+    for name in ["tenant", ""] {
+        cluster.variables = vec![("QUORATE_KEYSPACE", name.into())];
+        for keys in [["--table", "t=keys:/in/"], ["--output-keys", "/out/"]] {
+            let error = cluster.error(&[&["sql", "SELECT 'a', 1"][..], &keys].concat());
+            assert!(error.contains("QUORATE_KEYSPACE is set"), "{error}");
+        }
+        assert!(cluster.printed(&["sql", "SELECT 6 * 7"]).contains("42"));
+    }
+}
+
+#[test]
+fn keys_that_are_not_one_line_do_not_reach_a_command() {
+    let cluster = Cluster::without_processes(program());
+    for (key, value) in [("/1/a", "x\ny"), ("/2/a", "x\r"), ("/3/a\nb", "x"), ("/4/a\tb", "x")] {
+        cluster.store(&["put", key, value]);
+        let input = format!("keys:{}", &key[..3]);
+        let output = cluster.run(&["mapreduce", "--input", &input, "--map", "cat", "--reduce", "cat"]);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && errors.contains(&format!("the key {key:?} has a")), "{errors}");
+    }
+}
+
+#[test]
 fn a_result_is_not_mixed_with_keys_that_appear_while_its_job_runs() {
     let cluster = Cluster::start(program(), 1);
     let folder = folder(&[("in", b"a\t1\n" as &[u8])]);

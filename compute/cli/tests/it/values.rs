@@ -355,11 +355,14 @@ fn no_line_is_dropped_without_a_word() {
         "line 1: this may be a title or the header: the option skip=1 leaves it out, and skip=0",
     );
     assert_eq!(shell.answer("doubt.csv skip=0", ALL), "name,column_2\nAda,York\nBob,Bath\n");
+    for above in
+        ["name,town\nAda,York\n\nid,x,y\n1,2,3\n4,5,6\n7,8,9\n", "name,\nAda,\n\nBob,York\nCy,Bath\n"]
+    {
+        shell.write("above.csv", above);
+        shell.refused("above.csv", ALL, "line 1 may be a title or belong to the table. The option skip=3");
+    }
     let count = "SELECT count(*) AS n FROM t";
-    assert_eq!(
-        shell.warned("gap.csv", count, "rows without any value are left out, the first in line 50002"),
-        "n\n50000\n"
-    );
+    shell.refused("gap.csv", count, "rows without any value, the first in line 50002");
     assert_eq!(shell.answer("gap.csv empty-rows=keep", count), "n\n50001\n");
     shell.write("gap.csv", "a,b\n1,2\n,\n3,4\n");
     shell.refused("gap.csv", count, "the first in line 3. The option empty-rows=skip");

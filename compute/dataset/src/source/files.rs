@@ -43,17 +43,20 @@ impl Source for ColumnFiles {
             let session = SessionContext::new_with_config_rt(config, context.runtime_env());
             // Read as text and cast to the record's types. Inferring a type could lose data: "007" becomes 7.
             let mut options = Options { format: Some(self.format), is_text: true, ..self.options.clone() };
-            if self.format == Format::Parquet {
-                // Declare the integer columns to the reader, so that it rejects a value with a fractional
-                // part. The cast alone would silently truncate such a value.
-                let whole =
-                    self.columns.iter().zip(&self.types).filter(|(_, (data_type, _))| data_type.is_integer());
-                options.types.extend(
-                    whole.map(|(name, (data_type, _))| (name.clone(), InferredType::declared(data_type))),
-                );
+            let has_comma = self.format == Format::Csv && options.notation.has_decimal_comma;
+            let mut numbers = vec![];
+            for (name, (data_type, _)) in self.columns.iter().zip(&self.types) {
+                numbers.extend(data_type.is_numeric().then_some(name));
+                // The cast alone would ignore the notation, or truncate a fraction in a Parquet file.
+                if has_comma && data_type.is_numeric()
+                    || self.format == Format::Parquet && data_type.is_integer()
+                {
+                    options.types.insert(name.clone(), InferredType::declared(data_type));
+                }
             }
-            let table = session
-                .read_table(Arc::new(FileTable::new(&Inputs::of(&context), &self.pattern, options).await?))?;
+            let files = FileTable::new(&Inputs::of(&context), &self.pattern, options).await?;
+            files.layout().check_numbers(&numbers).map_err(unreadable)?;
+            let table = session.read_table(Arc::new(files))?;
             let columns = self.columns.iter().map(|name| Expr::Column(Column::new_unqualified(name)));
             typed(table, columns.collect(), &self.types)?.create_physical_plan().await
         }
@@ -173,8 +176,8 @@ impl FileTable {
 
     /// Fails if the values of these columns, or the number of rows, would rest on a doubtful guess.
     fn check(&self, layout: &Layout, columns: &[usize]) -> Result<(), String> {
-        let rounded = || columns.iter().find_map(|at| layout.columns[*at].rounding_doubt());
-        if let Some(doubt) = layout.doubts().next().or_else(rounded) {
+        let of_column = || columns.iter().find_map(|at| layout.columns[*at].doubt());
+        if let Some(doubt) = layout.doubts().next().or_else(of_column) {
             return Err(doubt);
         }
         let has_header = |file: &&FileLayout| matches!(file.form, Form::Csv { has_header: true, .. });

@@ -45,9 +45,9 @@ impl Kind {
 }
 
 /// Finds the files of a table, and their format. Unless `options` names a format, the least deeply nested
-/// files determine it. Deeper files are skipped if they are not tables, or not of the format that is named.
+/// files determine it. A deeper file of another format is refused.
 pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files, Kind)> {
-    let mut found = find(pattern).map_err(unreadable)?;
+    let found = find(pattern).map_err(unreadable)?;
     let kind = |file: &Match| match (Kind::of(&file.path), Kind::of(Path::new(pattern))) {
         (Kind::Unknown, Kind::Format(of_folder)) => Kind::Format(of_folder),
         (kind, _) => kind,
@@ -67,13 +67,14 @@ pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files
             kinds.push(kind(file));
         }
     }
-    leave_out(&mut found, |file| !kinds.contains(&kind(file)));
     let kind = match kinds[..] {
-        _ if let Some(format) = options.format => Kind::Format(format),
-        [kind] => kind,
-        [Kind::Tabs, Kind::Unknown] | [Kind::Unknown, Kind::Tabs] => Kind::Unknown,
-        _ => return Err(unreadable(several_formats(pattern, &found))),
+        _ if found.files.iter().any(|file| !kinds.contains(&kind(file))) => None,
+        _ if let Some(format) = options.format => Some(Kind::Format(format)),
+        [kind] => Some(kind),
+        [Kind::Tabs, Kind::Unknown] | [Kind::Unknown, Kind::Tabs] => Some(Kind::Unknown),
+        _ => None,
     };
+    let kind = kind.ok_or_else(|| unreadable(several_formats(pattern, &found)))?;
     let mut files = readable(inputs, found.clone())?;
     if kind == Kind::Unknown && is_parquet(&files.paths[0]) {
         return Ok((files, Kind::Format(Format::Parquet)));
@@ -84,27 +85,20 @@ pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files
     Ok((files, kind))
 }
 
-/// Finds the files that match `pattern`, to be read as lines of text. Binary files in subfolders are skipped.
+/// Finds the files that match `pattern`, to be read as lines of text.
 pub fn text(inputs: &Inputs, pattern: &str) -> Result<Files> {
     without_binary(inputs, find(pattern).map_err(unreadable)?)
 }
 
-/// Skips binary files in subfolders, such as images that are stored with text documents.
+/// Skips the pictures that are stored in subfolders with text documents. Refuses other binary files there.
 fn without_binary(inputs: &Inputs, mut found: Matches) -> Result<Files> {
-    let is_binary = |file: &Match| {
-        Ok::<_, std::convert::Infallible>(file.depth > 0 && FileEncoding::is_binary(&file.path))
+    found.skip_pictures();
+    let check = |Match { path, depth }: &Match| match *depth > 0 && FileEncoding::is_binary(path) {
+        true => Err(format!("{} is not text: remove it, or name the files with a pattern", path.display())),
+        false => Ok(()),
     };
-    let Ok(are_binary) = concurrently(&found.files, is_binary);
-    // If all files are binary, keep them, so that the reader reports what they are.
-    if are_binary.contains(&false) {
-        let mut are_binary = are_binary.into_iter();
-        leave_out(&mut found, |_| are_binary.next() == Some(true));
-    }
+    concurrently(&found.files, check).map_err(unreadable)?;
     readable(inputs, found)
-}
-
-fn leave_out(found: &mut Matches, mut is_left_out: impl FnMut(&Match) -> bool) {
-    found.skipped.extend(found.files.extract_if(.., |file| is_left_out(file)).map(|file| file.path));
 }
 
 fn readable(inputs: &Inputs, found: Matches) -> Result<Files> {

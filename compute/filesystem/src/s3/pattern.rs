@@ -9,7 +9,7 @@ use object_store::path::Path as Key;
 
 use crate::blocking::concurrently;
 use crate::matches::{Match, Matches};
-use crate::names::{has_wildcard, is_hidden, match_options};
+use crate::names::{has_no_data, has_wildcard, is_visible, match_options};
 use crate::s3::list::Listing;
 use crate::s3::location::Location;
 use crate::s3::publish::{STARTED, SUCCESS};
@@ -87,13 +87,11 @@ fn check_usable(folder: &Location, listing: &Listing, is_wanted: impl Fn(&str) -
 
 /// Adds the files of a folder and of all its subfolders, except hidden ones.
 fn add_folder(found: &mut Matches, folder: &Location, listing: Listing, depth: usize) -> io::Result<()> {
-    let is_visible = |name: &str| !is_hidden(name.as_bytes());
-    add_files(found, folder, &listing, depth, is_visible)?;
-    check_usable(folder, &listing, is_visible)?;
+    add_files(found, folder, &listing, depth, |name| is_visible(name, false))?;
+    check_usable(folder, &listing, |name| !has_no_data(name.trim_end_matches('/')))?;
     let Listing { files, mut folders, .. } = listing;
-    let hidden = files.iter().chain(&folders).filter(|one| !is_visible(one.name()));
-    found.skipped.extend(hidden.map(Location::path));
-    folders.retain(|below| is_visible(below.name()));
+    found.hidden.extend(files.iter().filter(|file| !is_visible(file.name(), false)).map(Location::path));
+    found.hidden.extend(folders.extract_if(.., |below| !is_visible(below.name(), true)).map(|it| it.path()));
     let listings = concurrently(&folders, Location::list)?;
     folders.iter().zip(listings).try_for_each(|(below, listing)| add_folder(found, below, listing, depth + 1))
 }
