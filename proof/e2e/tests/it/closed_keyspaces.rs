@@ -71,8 +71,12 @@ fn valid_request(method: &str) -> Bytes {
     let leader = Some(election::LeaderKey { name: "k".into(), key: "k/1".into(), rev: 1, lease: 1 });
     match method {
         // Each of these requests has a key or a name as its first field, so an encoded put is valid for all.
-        "Range" | "RangeStream" | "Put" | "DeleteRange" | "Lock" | "Unlock" | "Campaign" | "Leader"
-        | "Observe" => raw::put("k", "").encode_to_vec(),
+        "Range" | "RangeStream" | "Put" | "DeleteRange" | "Unlock" | "Leader" | "Observe" => {
+            raw::put("k", "").encode_to_vec()
+        }
+        "Lock" | "Campaign" => {
+            election::CampaignRequest { name: "k".into(), lease: 1, ..Default::default() }.encode_to_vec()
+        }
         "Proclaim" | "Resign" => election::ResignRequest { leader }.encode_to_vec(),
         _ => Vec::new(),
     }

@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::etcdserverpb::request_op::Request::{RequestRange, RequestTxn};
+use quorate_api::proto::{etcdserverpb as pb, quorate};
 use quorate_harness::raw;
 use tonic::{Code, Response, Status};
 
@@ -67,4 +68,45 @@ async fn a_minority_answers_what_it_can() {
     let words = get("strong");
     let error = refused(&words.each_ref().map(String::as_str), 1);
     assert!(error.contains("quorate: the consistency is linearizable, lease,"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_minority_answers_a_transaction_only_if_each_branch_asks_for_that() {
+    let mut cluster = start(3);
+    cluster.ok(0, &["put", "k", "v"]);
+    [1, 2].into_iter().for_each(|at| cluster.kill(at));
+    let range = |serializable| pb::RequestOp {
+        request: Some(RequestRange(pb::RangeRequest { serializable, ..raw::range("k", "") })),
+    };
+    let txn = |compare: &[pb::Compare], success: &[bool], failure: &[bool]| pb::TxnRequest {
+        compare: compare.to_vec(),
+        success: success.iter().copied().map(range).collect(),
+        failure: failure.iter().copied().map(range).collect(),
+    };
+    let is_missing = [pb::Compare { key: "k".into(), ..Default::default() }];
+    let member = cluster.raw(0);
+    for asks in [txn(&[], &[true], &[]), txn(&is_missing, &[true], &[true, true])] {
+        member.call(asks).await.expect("it is serializable");
+    }
+
+    let member = member.with_timeout(Duration::from_millis(300));
+    let is_late =
+        |error: &Status| matches!(error.code(), Code::DeadlineExceeded | Code::Cancelled | Code::Unavailable);
+    let nested = pb::RequestOp { request: Some(RequestTxn(txn(&is_missing, &[], &[]))) };
+    for request in [
+        txn(&is_missing, &[], &[]),
+        txn(&is_missing, &[true], &[]),
+        txn(&is_missing, &[], &[true]),
+        txn(&is_missing, &[true], &[true, false]),
+        txn(&[], &[], &[]),
+        txn(&[], &[], &[true]),
+        pb::TxnRequest { success: vec![nested], ..Default::default() },
+    ] {
+        let answer = member.call(request.clone()).await;
+        assert!(answer.as_ref().is_err_and(is_late), "{request:?}: {answer:?}");
+    }
+    let part = quorate::TransactionPart { compare: is_missing.to_vec(), ..Default::default() };
+    let answer =
+        member.call(quorate::TransactionCommitRequest { parts: vec![part], ..Default::default() }).await;
+    assert!(answer.as_ref().is_err_and(is_late), "{answer:?}");
 }

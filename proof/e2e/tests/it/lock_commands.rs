@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use quorate_harness::cluster::bare;
-use quorate_harness::{Cluster, process};
+use quorate_harness::{Cluster, TIMEOUT, process, wait_until};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use crate::common::{Process, program, quorate, start};
@@ -118,6 +118,30 @@ fn a_job_and_a_leader_end_at_once_if_their_key_is_deleted() {
     let key = leader.output();
     cluster.ok(0, &["lease", "revoke", key.lines().next().expect("a key").trim_start_matches("boss/")]);
     leader.ends_with(1, &["the session has expired"]);
+}
+
+#[test]
+fn a_waiting_command_that_has_lost_its_place_fails() {
+    let cluster = start(1);
+    let queue = || cluster.ok(0, &["get", "job/", "--prefix", "--keys-only"]);
+    for is_put_again in [false, true] {
+        for words in [&["lock", "--ttl=600", "job", "true"], &["elect", "--ttl=600", "job", "ann"]] {
+            cluster.ok(0, &["put", "job/holder", "x"]);
+            let mut waiter =
+                Process::start(quorate().args(["--endpoints", &cluster.endpoint(0)]).args(words));
+            wait_until!(queue().matches("job/").count() == 2, TIMEOUT, "nobody waits");
+            let keys = queue();
+            let key = keys.split_whitespace().find(|key| *key != "job/holder").expect("the waiter's key");
+            cluster.ok(0, &["del", key]);
+            if is_put_again {
+                cluster.ok(0, &["put", key, "x"]);
+            }
+            cluster.ok(0, &["del", "job/holder"]);
+            waiter.ends_with(1, &["the session has expired"]);
+            assert_eq!(waiter.output(), "");
+            cluster.ok(0, &["del", key]);
+        }
+    }
 }
 
 #[test]

@@ -4,6 +4,9 @@
 //! The test looks for a real etcd in `$ETCD_BIN` and on PATH. If there is none, the answers are only compared
 //! with those recorded from etcd 3.5.1. Each answer is compared as text. That text includes the revision from
 //! the answer's header.
+//!
+//! What differs from etcd has tests of its own: lease 0, a waiter that has lost its place, and a call that
+//! ends late.
 
 use std::time::Duration;
 
@@ -11,12 +14,12 @@ use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::v3electionpb as election;
 use quorate_api::proto::v3lockpb as lock;
-use quorate_harness::TIMEOUT;
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::raw::{self, Raw};
+use quorate_harness::{Cluster, TIMEOUT};
 use tonic::Status;
 
-use crate::common::start;
+use crate::common::{setup, start};
 
 /// How long a lock or election call must stay unanswered for the test to conclude that it is waiting.
 const MOMENT: Duration = Duration::from_millis(700);
@@ -47,13 +50,7 @@ async fn grant(raw: &Raw, id: i64) {
 /// Takes a lock. Returns a text with the lock's key, or with the error.
 async fn take(raw: &Raw, name: &'static str, lease: i64) -> String {
     let request = lock::LockRequest { name: name.into(), lease };
-    told(raw.call(request).await, |answer| {
-        let key = text(&answer.key);
-        // Without a lease in the request, the server grants one. The key ends with that lease's random id, so
-        // leave the id out.
-        let (queue, waiter) = key.split_once('/').expect("a queue");
-        at(answer.header, if lease == 0 && i64::from_str_radix(waiter, 16).is_ok() { queue } else { &key })
-    })
+    told(raw.call(request).await, |answer| at(answer.header, &text(&answer.key)))
 }
 
 async fn release(raw: &Raw, key: &'static str) -> String {
@@ -142,7 +139,7 @@ async fn locks(raw: &Raw) -> Vec<String> {
         release(raw, "l/1a").await,
         release(raw, "").await,
         take(raw, "l", -7).await,
-        take(raw, "own", 0).await,
+        take(raw, "own", 0x2b).await,
         count(raw, "l/", "l0").await,
     ]
 }
@@ -157,7 +154,7 @@ const LOCKS: [&str; 11] = [
     "released @5",
     "Unknown: etcdserver: key is not provided",
     "l/-7 @6",
-    "own @7",
+    "own/2b @7",
     "1 @7",
 ];
 
@@ -240,6 +237,76 @@ async fn locks_and_elections_answer_as_those_of_genuine_etcd() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_and_a_campaign_need_a_lease() {
+    let cluster = start(1);
+    let raw = cluster.raw(0);
+    for answer in [take(&raw, "e", 0).await, campaign(&raw, 0, "one").await] {
+        assert!(answer.starts_with("InvalidArgument: ") && answer.contains("grant one"), "{answer}");
+    }
+    assert_eq!(count(&raw, "e/", "e0").await, "0 @1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_that_has_lost_its_place_does_not_win() {
+    let cluster = start(1);
+    let raw = cluster.raw(0);
+    let revoke = async |id| _ = raw.call(pb::LeaseRevokeRequest { id }).await.expect("revoked");
+    for (is_lock, is_put_again) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut calls = Vec::new();
+        for lease in 1..=3 {
+            grant(&raw, lease).await;
+            let caller = raw.clone();
+            calls.push(tokio::spawn(async move {
+                if is_lock { take(&caller, "e", lease).await } else { campaign(&caller, lease, "").await }
+            }));
+            let queued = await_count(&raw, calls.len(), "e/", "e0").await;
+            assert!(queued.starts_with(&format!("{lease} ")), "{queued}");
+        }
+        revoke(2).await;
+        grant(&raw, 2).await;
+        if is_put_again {
+            raw.call(pb::PutRequest { lease: 2, ..raw::put("e/2", "") }).await.expect("a put");
+        }
+        revoke(1).await;
+        let mut answers = Vec::new();
+        for call in calls {
+            answers.push(tokio::time::timeout(TIMEOUT, call).await.expect("in time").expect("no panic"));
+        }
+        let lost = if is_lock { "mutex: session is expired" } else { "election: not leader" };
+        assert_eq!(answers[1], format!("Unknown: {lost}"), "put again: {is_put_again}");
+        assert!(answers[2].contains("e/3 "), "{answers:?}");
+        // The loser has not deleted a key that is no longer its own.
+        let left = raw.call(raw::range("e/2", "")).await.expect("a range").count;
+        assert_eq!(left, i64::from(is_put_again));
+        revoke(2).await;
+        revoke(3).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_ends_late_leaves_the_lock_to_its_repetition() {
+    let cluster = Cluster::start(setup(3).with_stable_leader());
+    let status = raw::status(&cluster.endpoint(0)).await.expect("a status");
+    let follower = usize::from(status.leader == status.header.expect("a header").member_id);
+    let (paused, other) = (cluster.raw(follower), cluster.raw(2));
+    grant(&other, 1).await;
+    grant(&other, 2).await;
+    assert!(take(&other, "l", 1).await.starts_with("l/1 "));
+    let first_call = tokio::spawn(paused.call(lock::LockRequest { name: "l".into(), lease: 2 }));
+    assert!(await_count(&paused, 2, "l/", "l0").await.starts_with("2 "));
+
+    cluster.hang(follower, true);
+    first_call.abort();
+    assert!(release(&other, "l/1").await.starts_with("released "));
+    assert!(take(&other, "l", 2).await.starts_with("l/2 "));
+    cluster.hang(follower, false);
+    // These calls follow the cancellation on its connection, so the put is proposed after the deletion.
+    count(&paused, "l/", "l0").await;
+    paused.call(raw::put("later", "")).await.expect("a put");
+    assert!(count(&other, "l/", "l0").await.starts_with("1 "), "the holder has lost its key");
+}
+
 /// Ten callers at three members ask for one lock. Only one holds it at a time, and each gets its turn.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_has_one_holder() {
@@ -248,7 +315,8 @@ async fn a_lock_has_one_holder() {
     let callers = (0..10).map(|caller| {
         let (raw, holders) = (cluster.raw(caller % 3), std::sync::Arc::clone(&holders));
         tokio::spawn(async move {
-            let request = lock::LockRequest { name: "one".into(), lease: 0 };
+            let lease = raw.call(pb::LeaseGrantRequest { ttl: 600, id: 0 }).await.expect("a lease").id;
+            let request = lock::LockRequest { name: "one".into(), lease };
             let key = raw.call(request).await.expect("the lock").key;
             assert_eq!(holders.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0);
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -64,7 +64,8 @@ async fn watches_observers_and_waiters_end_with_their_right() {
         let mut leaders =
             alice.receive(&election::LeaderRequest { name: "ae".into() }).await.expect("a stream");
         leaders.next().await.expect("a leader");
-        let waiter = tokio::spawn(alice.call(lock::LockRequest { name: "ae".into(), lease: 0 }));
+        let hers = alice.call(pb::LeaseGrantRequest { ttl: 600, id: 0 }).await.expect("a lease").id;
+        let waiter = tokio::spawn(alice.call(lock::LockRequest { name: "ae".into(), lease: hers }));
         let queue = format!("get ae/ --prefix --keys-only --keyspace {keyspace}");
         wait_until!(root(&cluster, &queue).matches("ae/").count() == 2, TIMEOUT, "nobody waits");
 

@@ -197,7 +197,8 @@ impl Candidate<'_> {
                 self.wait_for_those_before(own).await?;
                 let range = pb::RangeRequest { key, ..pb::RangeRequest::default() };
                 let answer = self.client.read(&range).await?;
-                if answer.kvs.is_empty() { Err(expired()) } else { Ok(answer) }
+                let has_place = answer.kvs.iter().any(|record| record.create_revision == own);
+                if has_place { Ok(answer) } else { Err(expired()) }
             }
         }
     }

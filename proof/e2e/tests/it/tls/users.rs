@@ -21,6 +21,9 @@ use crate::common::free_ports;
 const DENIED: &str = "etcdserver: permission denied";
 const EMPTY: &str = "etcdserver: user name is empty";
 
+/// The lease of all locks.
+const LEASE: i64 = 1;
+
 /// Each row has the common name of the client's certificate, the user whose token is sent, and the results of
 /// five calls: a put of `a`, a put of `z`, a lock on `b…`, a watch on `a`, and a listing of all users.
 /// `alice` may use `a` and `b…`.
@@ -38,8 +41,9 @@ fn told<T>(answer: Result<T, Status>) -> String {
     answer.map_or_else(|status| status.message().to_owned(), |_| "ok".into())
 }
 
-/// Adds the users `root` and `alice`, and turns authentication on.
+/// Grants [`LEASE`], adds the users `root` and `alice`, and turns authentication on.
 async fn declare(raw: &Raw) {
+    raw.call(pb::LeaseGrantRequest { ttl: 600, id: LEASE }).await.expect("a lease");
     for (name, role) in [("root", "root"), ("alice", "r")] {
         let password = format!("{name}'s");
         let user = pb::AuthUserAddRequest { name: name.into(), password, ..Default::default() };
@@ -82,7 +86,7 @@ async fn calls(raw: &Raw, token: &str, lock: String) -> [String; 5] {
     [
         told(raw.call(put("a")).await),
         told(raw.call(put("z")).await),
-        told(raw.call(LockRequest { name: lock.into(), lease: 0 }).await),
+        told(raw.call(LockRequest { name: lock.into(), lease: LEASE }).await),
         watched,
         told(raw.call(pb::AuthUserListRequest {}).await),
     ]

@@ -152,17 +152,14 @@ impl pb::election_server::Election for Service {
         let rights = StreamRights::new(StreamCredentials::of(&request).token());
         let (mut caller, pb::CampaignRequest { name, lease, value }) = self.admit(request)?;
         let waiters = waiters(&name);
-        let entered = self.enter(&caller, &waiters, lease, value.clone()).await;
-        let mut place = entered.map_err(without_code)?;
-        let (key, rev, lease) = (place.key.clone(), place.create_revision, place.lease);
-        let leader = pb::LeaderKey { name, key, rev, lease };
+        let mut place = self.enter(&caller, &waiters, lease, value.clone()).await?;
+        let leader = pb::LeaderKey { name, key: place.key.clone(), rev: place.create_revision, lease };
         if place.found_value.as_ref().is_some_and(|found| *found != value) {
             caller.proclaim(&leader, value).await?;
         }
-        if !place.is_first {
-            caller.wait_for_turn(&waiters, &mut place, rights).await.map_err(without_code)?;
-        }
-        let header = Some(caller.answering().header(place.revision));
+        let turn = caller.wait_for_turn(&mut place, rights).await.map_err(without_code)?;
+        let revision = turn.ok_or_else(|| Status::unknown(NOT_LEADER))?;
+        let header = Some(caller.answering().header(revision));
         place.keep();
         Ok(Response::new(pb::CampaignResponse { header, leader: Some(leader) }))
     }

@@ -31,10 +31,7 @@ impl Caller<'_> {
         ((quorate_node::entropy() >> 1) as i64).max(1)
     }
 
-    pub(super) async fn grant(
-        &self,
-        request: &pb::LeaseGrantRequest,
-    ) -> Result<pb::LeaseGrantResponse, ApiError> {
+    async fn grant(&self, request: &pb::LeaseGrantRequest) -> Result<pb::LeaseGrantResponse, ApiError> {
         let (asked, ttl) = grant(request, min_ttl_seconds(self.config().election_timeout_ms))?;
         let id = asked.unwrap_or_else(|| self.choose_lease_id());
         let Applied { revision, outcome, .. } = self.propose(&Command::LeaseGrant { id, ttl }).await?;

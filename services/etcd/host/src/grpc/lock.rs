@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use quorate_api::proto::v3lockpb as pb;
-use quorate_kv::{Command, DeleteRange, Range};
+use quorate_kv::{Command, DeleteRange};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::Service;
@@ -21,19 +21,9 @@ impl pb::lock_server::Lock for Service {
         let rights = StreamRights::new(StreamCredentials::of(&request).token());
         let (mut caller, request) = self.admit(request)?;
         let waiters = waiters(&request.name);
-        let entered = self.enter(&caller, &waiters, request.lease, Bytes::new()).await;
-        let mut place = entered.map_err(without_code)?;
-        let mut revision = place.revision;
-        if !place.is_first {
-            caller.wait_for_turn(&waiters, &mut place, rights).await.map_err(without_code)?;
-            // Check that the caller's key still exists: its lease may have ended during the wait.
-            let own = Range { range: single(&place.key), ..Range::default() };
-            let (now, found) = caller.find(own).await.map_err(without_code)?;
-            if found.is_none() {
-                return Err(Status::unknown(SESSION_EXPIRED));
-            }
-            revision = now;
-        }
+        let mut place = self.enter(&caller, &waiters, request.lease, Bytes::new()).await?;
+        let turn = caller.wait_for_turn(&mut place, rights).await.map_err(without_code)?;
+        let revision = turn.ok_or_else(|| Status::unknown(SESSION_EXPIRED))?;
         let (header, key) = (Some(caller.answering().header(revision)), place.key.clone());
         place.keep();
         Ok(Response::new(pb::LockResponse { header, key }))

@@ -95,11 +95,18 @@ fn write(command: Command, group: &KeyspaceReplica) -> Result<Operation, ApiErro
 
 impl Read {
     /// Returns true if the read may be answered from any member's state, however stale.
+    ///
+    /// Only a range can ask for that. So a transaction needs one in each branch that can run, or its
+    /// comparisons could give a stale answer that nobody has asked for.
     pub fn is_serializable(&self) -> bool {
         let serializable = |op: &Op| matches!(op, Op::Range(Range { serializable: true, .. }));
         match self {
             Read::Range(range) => range.serializable,
-            Read::Txn(txn) => txn.success.iter().chain(&txn.failure).all(serializable),
+            Read::Txn(txn) => {
+                !txn.success.is_empty()
+                    && (txn.compare.is_empty() || !txn.failure.is_empty())
+                    && txn.success.iter().chain(&txn.failure).all(serializable)
+            }
         }
     }
 

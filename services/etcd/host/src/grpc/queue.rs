@@ -7,7 +7,7 @@
 //! queue with the waiters of this module.
 //!
 //! This module reads and writes keys with the rights of the RPC's caller, as if the caller had sent those
-//! requests itself. A caller that disconnects while it waits loses its place.
+//! requests itself. A caller that disconnects while it waits loses its place, unless its turn has come.
 //!
 //! Source: etcd's `client/v3/concurrency` (`mutex.go`, `election.go`, `key.go`) and
 //! `server/etcdserver/api/v3lock`, `v3election`.
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::ApiError;
-use quorate_api::proto::{etcdserverpb as pb, mvccpb};
+use quorate_api::proto::mvccpb;
 use quorate_keyspace::LockWait;
 use quorate_kv::{
     Applied, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, KeyValue, LeaseId, Op,
@@ -32,8 +32,8 @@ use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::rights::StreamRights;
 use crate::keyspace::watch_stream::WatchStream;
 
-/// The time to live of the lease that is granted if the caller names no lease. That lease is never renewed.
-const LEASE_TTL_SECONDS: i64 = 60;
+const NO_LEASE: &str =
+    "quorate: a lock or a campaign needs a lease: grant one, name it in the request, and keep it alive";
 
 /// Converts an error of a lock or election call to a status, usually with the code `Unknown`. That matches
 /// etcd, whose lock and election services pass on errors of its client library, which have no gRPC code.
@@ -87,6 +87,14 @@ pub fn delete_if(key: &Bytes, revision: i64) -> Txn {
     Txn { compare: vec![created_at(key, revision)], success: vec![delete], failure: Vec::new() }
 }
 
+/// Like [`delete_if`], but keeps the key if it is the first in the queue. The client may have repeated its
+/// call at another member, and have been told there that it holds the lock.
+fn delete_if_waiting(waiters: &KeyRange, key: &Bytes, revision: i64) -> Txn {
+    let target = CompareTarget::Create(revision - 1);
+    let is_first = Compare { range: waiters.clone(), result: CompareResult::Greater, target };
+    Txn { compare: vec![is_first], success: Vec::new(), failure: vec![Op::Txn(delete_if(key, revision))] }
+}
+
 /// Returns the first key-value pair read by the transaction's operation at index `at`, if that operation is a
 /// range.
 fn found(outcome: &TxnOutcome, at: usize) -> Option<&KeyValue> {
@@ -99,15 +107,15 @@ fn found(outcome: &TxnOutcome, at: usize) -> Option<&KeyValue> {
 /// A caller's place in the queue of a lock or an election.
 pub struct QueuePosition {
     group: Arc<KeyspaceReplica>,
+    waiters: KeyRange,
     pub key: Bytes,
-    pub lease: LeaseId,
     pub create_revision: i64,
     /// The store's revision after the transaction that created the caller's key, or found it already queued.
-    pub revision: i64,
+    revision: i64,
     /// The value of the caller's key in the queue, if that key already existed.
     pub found_value: Option<Bytes>,
     /// True if no other waiter was ahead in the queue.
-    pub is_first: bool,
+    is_first: bool,
     /// True if the caller's key is to be deleted from the queue when this position is dropped.
     ends_with_call: bool,
 }
@@ -119,12 +127,13 @@ impl QueuePosition {
         self.ends_with_call = false;
     }
 
-    /// Starts a task that deletes the caller's key from the queue, unless `ends_with_call` is false.
+    /// Starts a task that deletes the caller's key if it still waits, unless `ends_with_call` is false.
     fn leave(&mut self) -> Option<JoinHandle<()>> {
         if !std::mem::take(&mut self.ends_with_call) {
             return None;
         }
-        let (group, delete) = (Arc::clone(&self.group), delete_if(&self.key, self.create_revision));
+        let group = Arc::clone(&self.group);
+        let delete = delete_if_waiting(&self.waiters, &self.key, self.create_revision);
         Some(self.group.node.runtime.spawn(async move {
             // If this fails, the caller's key in the queue is deleted when its lease ends.
             let _ = group.propose_as_node(&Command::Txn(Box::new(delete))).await;
@@ -140,20 +149,27 @@ impl Drop for QueuePosition {
 
 impl Service {
     /// Adds a waiter for `lease` to the queue and returns its position. If the lease already has a waiter
-    /// there, returns that waiter's position. A `lease` of 0 requests a new lease.
+    /// there, returns that waiter's position.
     ///
     /// The work runs in its own task, which finishes even if the caller goes away. In that case the
-    /// `QueuePosition` is dropped, which deletes the waiter's key if this call has created the key.
+    /// `QueuePosition` is dropped, which deletes the key if this call has created it, and it still waits.
+    ///
+    /// # Errors
+    /// Refuses lease 0. etcd grants a lease instead, which nobody renews, so the lock passes on while its
+    /// holder is still at work.
     pub async fn enter(
         &self,
         caller: &Caller<'_>,
         waiters: &KeyRange,
         lease: LeaseId,
         value: Bytes,
-    ) -> Result<QueuePosition, ApiError> {
+    ) -> Result<QueuePosition, Status> {
+        if lease == 0 {
+            return Err(Status::invalid_argument(NO_LEASE));
+        }
         let (service, admission, waiters) = (self.clone(), caller.admission().clone(), waiters.clone());
         let task = tokio::spawn(async move { service.resume(admission).enter(&waiters, lease, value).await });
-        task.await.unwrap_or(Err(ApiError::Stopped))
+        task.await.unwrap_or(Err(ApiError::Stopped)).map_err(without_code)
     }
 }
 
@@ -164,10 +180,6 @@ impl Caller<'_> {
         lease: LeaseId,
         value: Bytes,
     ) -> Result<QueuePosition, ApiError> {
-        let lease = match lease {
-            0 => self.grant(&pb::LeaseGrantRequest { ttl: LEASE_TTL_SECONDS, id: 0 }).await?.id,
-            lease => lease,
-        };
         let key = waiter_key(waiters, lease);
         let put = Put { key: key.clone(), value, lease, ..Put::default() };
         let present = Range { range: single(&key), ..Range::default() };
@@ -182,7 +194,7 @@ impl Caller<'_> {
         let create_revision = before.map_or(revision, |kv| kv.create_revision);
         Ok(QueuePosition {
             group: Arc::clone(self.as_node()),
-            lease,
+            waiters: waiters.clone(),
             create_revision,
             revision,
             is_first: found(&outcome, 1).is_none_or(|first| first.create_revision == create_revision),
@@ -224,22 +236,26 @@ impl Caller<'_> {
         }
     }
 
-    /// Waits until all keys ahead of `place` in the queue of a lock or election are gone.
+    /// Waits until all keys ahead of `place` in the queue of a lock or election are gone. Returns a revision
+    /// at which the caller's key was the first, or `None` if the caller has lost its place.
     pub async fn wait_for_turn(
         &mut self,
-        waiters: &KeyRange,
         place: &mut QueuePosition,
         rights: StreamRights,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Option<i64>, ApiError> {
+        if place.is_first {
+            return Ok(Some(place.revision));
+        }
         place.ends_with_call = true;
         let group = self.as_node();
-        let result = match self.principal().and_then(|principal| rights.admit(group, principal, waiters)) {
+        let admitted = self.principal().and_then(|principal| rights.admit(group, principal, &place.waiters));
+        let result = match admitted {
             Ok(()) => tokio::select! {
-                result = self.wait_until_first(waiters, place.create_revision) => result,
+                result = self.wait_until_first(place) => result,
                 error = rights.withdrawn(group) => Err(error),
                 error = group.moved() => Err(error),
             },
-            refused => refused,
+            Err(refusal) => Err(refusal),
         };
         if result.is_err()
             && let Some(left) = place.leave()
@@ -251,10 +267,9 @@ impl Caller<'_> {
         result
     }
 
-    async fn wait_until_first(&mut self, waiters: &KeyRange, create_revision: i64) -> Result<(), ApiError> {
-        loop {
-            let (revision, before) = self.find(last_until(waiters, create_revision - 1)).await?;
-            let Some(kv) = before else { return Ok(()) };
+    async fn wait_until_first(&mut self, place: &QueuePosition) -> Result<Option<i64>, ApiError> {
+        let ahead = last_until(&place.waiters, place.create_revision - 1);
+        while let (revision, Some(kv)) = self.find(ahead.clone()).await? {
             let watch = WatchCreate {
                 range: single(&kv.key),
                 start_revision: revision + 1,
@@ -264,6 +279,9 @@ impl Caller<'_> {
             self.wait_for_event(watch).await?;
             self.renew_deadline();
         }
+        // The caller's key may have been deleted during the wait. If it was put again, it is behind others.
+        let (revision, own) = self.find(Range { range: single(&place.key), ..Range::default() }).await?;
+        Ok(own.is_some_and(|kv| kv.create_revision == place.create_revision).then_some(revision))
     }
 
     /// Waits until the watch delivers an event or is cancelled. A watch is cancelled if its revisions have

@@ -40,7 +40,7 @@ const FOR_USERS: [(&str, &str); 8] = [
 ];
 
 /// Returns an encoded request for `method` that touches the key `secret`, or the lease 7 to which that
-/// key is attached.
+/// key is attached. Locks and campaigns have the lease 8, which no request revokes.
 fn message(method: &str) -> Vec<u8> {
     let key = || "secret".into();
     let put = || pb::PutRequest { key: key(), ..Default::default() };
@@ -65,11 +65,12 @@ fn message(method: &str) -> Vec<u8> {
         "LeaseRevoke" => pb::LeaseRevokeRequest { id: 7 }.encode_to_vec(),
         "LeaseKeepAlive" => pb::LeaseKeepAliveRequest { id: 7 }.encode_to_vec(),
         "LeaseTimeToLive" => pb::LeaseTimeToLiveRequest { id: 7, keys: true }.encode_to_vec(),
-        "Lock" => lockpb::LockRequest { name: key(), lease: 0 }.encode_to_vec(),
+        "Lock" => lockpb::LockRequest { name: key(), lease: 8 }.encode_to_vec(),
         "Unlock" => lockpb::UnlockRequest { key: key() }.encode_to_vec(),
-        "Campaign" | "Leader" | "Observe" => {
-            electionpb::LeaderRequest { name: "election".into() }.encode_to_vec()
+        "Campaign" => {
+            electionpb::CampaignRequest { name: "election".into(), lease: 8, value: key() }.encode_to_vec()
         }
+        "Leader" | "Observe" => electionpb::LeaderRequest { name: "election".into() }.encode_to_vec(),
         "Proclaim" | "Resign" => {
             let leader = Some(electionpb::LeaderKey { key: key(), ..Default::default() });
             electionpb::ResignRequest { leader }.encode_to_vec()
@@ -134,6 +135,7 @@ fn every_rpc_refuses_who_may_not_call_it() {
     let single = Single::start(|config| config.auth_token_ttl = ttl);
     single.add_users();
     single.apply(Command::LeaseGrant { id: 7, ttl: 600 });
+    single.apply(Command::LeaseGrant { id: 8, ttl: 600 });
     single.apply(Command::Put(Put { key: "secret".into(), lease: 7, ..Put::default() }));
     single.change(quorate_kv::AuthChange::Enable);
 
