@@ -172,6 +172,8 @@ errors! {
         "quorate: a keyspace's name has lower-case letters, digits, and hyphens inside";
     KeyspaceExists: AlreadyExists, "quorate: keyspace already exists";
     KeyspaceNotFound: NotFound, "quorate: keyspace not found";
+    KeyspaceLoading: FailedPrecondition,
+        "quorate: the keyspace is closed until its restore or load has finished";
     KeyspacePortTaken: FailedPrecondition, "quorate: the port belongs to another keyspace";
     NoCacheMemory: ResourceExhausted, "quorate: a member lacks the memory for the cache";
     TooManyKeyspaces: FailedPrecondition, "quorate: too many keyspaces";

@@ -92,3 +92,6 @@ pub const MOVED: u64 = 0x6d_6f76_6564;
 
 /// The member id in the alarm `CORRUPT` with which `quorate follow` closes its target.
 pub const FOLLOWING: u64 = quorate_kv::Alarm::FOLLOWING.member;
+
+/// The member id in the alarm `CORRUPT` that closes a keyspace until a snapshot is loaded into it.
+pub const LOADING: u64 = quorate_kv::Alarm::LOADING.member;

@@ -8,6 +8,10 @@ pub const FORCE: &str = "quorate-force";
 /// A request with this key that clears an alarm first skips the revisions that another cluster may have used.
 pub const SKIP_REVISIONS: &str = "quorate-skip-revisions";
 
+/// A keyspace that is created by a request with this key refuses clients until a snapshot is loaded into it.
+/// The key is ignored below level 8.
+pub const AWAIT_LOAD: &str = "quorate-await-load";
+
 /// Carries the detailed reason for an error, in UTF-8, if the error's message must be one of etcd's fixed
 /// texts.
 pub const REASON: &str = "quorate-reason-bin";

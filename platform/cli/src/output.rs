@@ -9,7 +9,10 @@
 //! | `protobuf` | the API's response message; a command that has no such message uses `simple` |
 
 use std::fmt::Write as _;
+use std::fs::{File, Permissions};
 use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
 
 use quorate_client::ClientError;
 
@@ -123,6 +126,22 @@ pub fn print(bytes: &[u8]) -> Result<(), ClientError> {
     let mut out = io::stdout().lock();
     let result = out.write_all(bytes).and_then(|()| out.flush());
     result.map_err(|error| ClientError::Io { what: "writing to standard output".into(), error })
+}
+
+/// Takes all rights of the group and of others away, if standard output is a regular file. Call this before
+/// printing a secret: a shell creates the file of a redirection readable by all.
+pub fn make_private() {
+    let restrict = || {
+        let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        let metadata = file.metadata()?;
+        let mode = metadata.permissions().mode();
+        let is_shared = metadata.is_file() && mode & 0o077 != 0;
+        if is_shared { file.set_permissions(Permissions::from_mode(mode & 0o700)) } else { Ok(()) }
+    };
+    // The file is another user's, or its file system has no modes. Some secrets cannot be printed again.
+    if let Err(error) = restrict() {
+        eprintln!("quorate: the output has a secret, and cannot be made private: {error}");
+    }
 }
 
 /// Formats a number of bytes as etcdctl does: 20 kB, 1.5 MB.

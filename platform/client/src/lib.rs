@@ -367,7 +367,18 @@ impl Client {
 
     /// Sends a request that changes something. The request is never retried.
     pub async fn write<Q: Rpc>(&self, request: &Q) -> Result<Q::Response, ClientError> {
-        let connection = self.connect().await?;
+        self.write_on(&self.connect().await?, request).await
+    }
+
+    /// Like [`write`](Self::write), on a connection of this client.
+    ///
+    /// # Errors
+    /// Fails as that does.
+    pub async fn write_on<Q: Rpc>(
+        &self,
+        connection: &Connection,
+        request: &Q,
+    ) -> Result<Q::Response, ClientError> {
         connection.call(request).await.map_err(|status| match error::is_answer_lost(&status) {
             true => {
                 self.avoid(&connection.endpoint);

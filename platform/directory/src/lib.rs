@@ -258,7 +258,7 @@ impl Directory {
             }
             DirectoryChange::Remove { id } => self.remove(*id)?,
             DirectoryChange::Sharding(change) => self.change_sharding(change, voters)?,
-            DirectoryChange::Lineage(change) => self.change_lineage(change),
+            DirectoryChange::Lineage(change) => self.change_lineage(change, voters)?,
             DirectoryChange::AutomaticReplicas(replicas) => self.raise_replicas(*replicas),
             DirectoryChange::IdentifyStore { id } => self.identify_store(*id),
             DirectoryChange::DefaultReplicas(replicas) => self.set_default_replicas(*replicas),

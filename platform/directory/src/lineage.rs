@@ -21,12 +21,13 @@
 //!
 //! A cluster that may have forgotten a deleted keyspace takes every name for one that was in use.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use quorate_protocol::layout;
 
-use crate::{Directory, Error, FIRST_GROUP, GroupKind, MAX_KEYSPACES};
+use crate::{Directory, Error, FIRST_GROUP, GroupKind, GroupSettings, MAX_KEYSPACES, founders};
 
 /// 2026-01-01 in microseconds since the Unix epoch. Counted from there, revisions stay below 2^53, which
 /// JSON's readers keep exactly, for more than 280 years.
@@ -63,6 +64,8 @@ pub struct Lineage {
     has_forgotten: bool,
     /// The revisions at which keyspaces were founded, by id, unless that was 1.
     first_revisions: BTreeMap<u32, i64>,
+    /// The ids of the keyspaces that were [created for a load](LineageChange::CreateForLoad).
+    created_for_load: BTreeSet<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,13 +84,19 @@ pub enum LineageChange {
     /// Sets the revision at which the next keyspace of this name is founded. It is ignored unless
     /// `predecessor` is still the [last deleted one](Lineage::last_deleted).
     NextRevision { name: String, revision: i64, predecessor: u32 },
+    /// Like [`DirectoryChange::Create`](crate::DirectoryChange::Create), for a keyspace that is to continue a
+    /// snapshot. Its replicas are founded closed, so that no client ever finds it empty.
+    CreateForLoad { name: String, settings: GroupSettings, write_quorum: u32, replicas: Vec<u64> },
 }
 
-layout!(struct Lineage { cluster, restored_revision, deleted, has_forgotten, first_revisions });
+layout!(struct Lineage {
+    cluster, restored_revision, deleted, has_forgotten, first_revisions, created_for_load
+});
 layout!(struct Predecessor { id, next_revision });
 layout!(enum LineageChange "lineage: unknown change" {
     1 => Identify { cluster, trash_retention_ms },
     2 => NextRevision { name, revision, predecessor },
+    3 => CreateForLoad { name, settings, write_quorum, replicas },
 });
 
 /// FNV-1a. The results are stored, so this function never changes.
@@ -122,6 +131,10 @@ impl Lineage {
     /// Returns the revision at which a group is founded, unless that is 1.
     pub fn first_revision(&self, id: u32) -> Option<i64> {
         self.first_revisions.get(&id).copied()
+    }
+
+    pub fn is_created_for_load(&self, id: u32) -> bool {
+        self.created_for_load.contains(&id)
     }
 
     pub(crate) fn record_deletion(&mut self, name: &str, id: u32) {
@@ -178,7 +191,7 @@ impl Directory {
         kept.count() < self.last_id.saturating_sub(FIRST_GROUP) as usize
     }
 
-    pub(crate) fn change_lineage(&mut self, change: &LineageChange) {
+    pub(crate) fn change_lineage(&mut self, change: &LineageChange, voters: &[u64]) -> Result<(), Error> {
         match *change {
             LineageChange::Identify { cluster, trash_retention_ms } if self.lineage.cluster == 0 => {
                 self.lineage.cluster = cluster;
@@ -193,7 +206,12 @@ impl Directory {
                     self.lineage.record(name, Predecessor { id, next_revision: revision });
                 }
             }
+            LineageChange::CreateForLoad { ref name, ref settings, write_quorum, ref replicas } => {
+                self.create(GroupKind::Keyspace, name, settings, write_quorum, founders(replicas, voters))?;
+                self.lineage.created_for_load.insert(self.last_id);
+            }
         }
+        Ok(())
     }
 
     /// Removes an entry for good.
@@ -201,16 +219,15 @@ impl Directory {
         if let Ok((name, _)) = self.take(id) {
             self.lineage.record_deletion(&name, id);
             self.lineage.first_revisions.remove(&id);
+            self.lineage.created_for_load.remove(&id);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use alloc::vec::Vec;
-
     use super::*;
-    use crate::{Deletion, DirectoryChange, GroupSettings, TrashChange};
+    use crate::{Deletion, DirectoryChange, TrashChange};
 
     fn apply(directory: &mut Directory, change: DirectoryChange) {
         assert_eq!(directory.change(&change, &[7]), Ok(()));

@@ -35,6 +35,10 @@ impl Alarm {
     /// Closes the target of `quorate follow` to all but that command. The id is "follow" in ASCII. Requires
     /// level 8.
     pub const FOLLOWING: Alarm = Alarm { kind: AlarmKind::Corrupt, member: 0x666f_6c6c_6f77 };
+
+    /// Closes a keyspace to all but the load of a snapshot. Only a store that was never written takes it, and
+    /// the command that finishes the load clears it. The id is "load" in ASCII. Requires level 8.
+    pub const LOADING: Alarm = Alarm { kind: AlarmKind::Corrupt, member: 0x6c6f_6164 };
 }
 
 /// Raises or clears an alarm.

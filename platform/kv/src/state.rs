@@ -229,6 +229,9 @@ impl<S: Storage> State<S> {
             }
             Command::Member(change) => self.change_members(change),
             Command::Auth(change) => self.change_auth(index, change),
+            Command::Alarm(it) if it.raise && it.alarm == crate::Alarm::LOADING && !self.is_unwritten() => {
+                Err(Error::NotEmpty)
+            }
             Command::Alarm(change) => {
                 let was_active = self.maintain(|maintenance| maintenance.change_alarm(change));
                 Ok(Outcome::Alarm { was_active })

@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use crate::auth::Auth;
 use crate::event_log::EventLog;
-use crate::maintenance::Maintenance;
+use crate::maintenance::{Alarm, Maintenance};
 use crate::members::{Member, Members};
 use crate::record::{LeaseId, Record, Revision};
 use quorate_directory::{Directory, Lineage};
@@ -110,6 +110,18 @@ impl Meta {
             finished_compaction: revision,
             ..self
         }
+    }
+
+    /// Gives the first state of a keyspace the alarm [`Alarm::LOADING`], if `awaits_load` is true.
+    pub fn awaiting_load(mut self, awaits_load: bool) -> Meta {
+        if awaits_load {
+            Arc::make_mut(self.maintenance.get_or_insert_default()).alarms.insert(Alarm::LOADING, false);
+        }
+        self
+    }
+
+    pub fn has_alarm(&self, alarm: Alarm) -> bool {
+        self.maintenance.as_ref().is_some_and(|maintenance| maintenance.alarms.contains_key(&alarm))
     }
 
     /// Returns true if the store has had a revision of its own. Until then, all records in its storage belong

@@ -11,4 +11,5 @@ mod restore;
 
 pub use commands::{Command, Output, add_master_key, backup_kinds, follow, lock_guard, run};
 pub use process::exit_code;
+pub use quorate_cli::output::make_private;
 pub use restore::{RIGHTS_OF_SNAPSHOT, Restore, RestoreFn};

@@ -68,6 +68,22 @@ fn credential(name: &str) -> Result<Credential, Status> {
     })
 }
 
+/// Adds a new credential, and fails if the application has two. Applying the edit drops a third one without
+/// an error, as in release 0.5. So the result is checked, which also covers concurrent calls.
+async fn begin_rotation(caller: &Caller<'_>, name: &str) -> Result<(), Status> {
+    let new = credential(name)?;
+    let login = new.login.clone();
+    edit(caller, name, Edit::BeginRotation(new)).await?;
+    let auth = users(caller.cluster())?;
+    if auth.applications().named(name).is_some_and(|it| it.credentials.iter().any(|it| it.login == login)) {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(format!(
+        "quorate: a rotation is unfinished: `quorate app env {name}` prints its secret; run `quorate app rotate \
+         {name} --finish`, and then rotate again if you need another"
+    )))
+}
+
 fn new_id() -> u64 {
     // JSON's readers keep 53 bits of a number.
     (quorate_node::entropy() >> 11).max(1)
@@ -284,12 +300,11 @@ impl pb::applications_server::Applications for Applications {
         request: Request<pb::ApplicationRotateRequest>,
     ) -> RpcResult<pb::ApplicationRotateResponse> {
         let (caller, request) = self.0.admit(request)?;
-        let step = if request.finish {
-            Edit::FinishRotation
+        if request.finish {
+            edit(&caller, &request.name, Edit::FinishRotation).await?;
         } else {
-            Edit::BeginRotation(credential(&request.name)?)
-        };
-        edit(&caller, &request.name, step).await?;
+            begin_rotation(&caller, &request.name).await?;
+        }
         Ok(Response::new(pb::ApplicationRotateResponse {}))
     }
 

@@ -214,13 +214,17 @@ fn is_sound(cluster: &Cluster, rotation: &Rotation) -> bool {
     (has_holder || rotation.stage > Stage::Trusting) && rotation.removals == removals(cluster)
 }
 
-/// Begins a rotation, unless a fitting one is in progress. Returns the new authority.
-async fn begin(cluster: &Cluster, own: &str) -> Result<Fingerprint, Status> {
+/// Begins a rotation, and returns the new authority. It never adopts the key of an earlier call, which may
+/// have leaked since. Clients may have that authority, so only a call that `finishes` supersedes a sound one.
+async fn begin(cluster: &Cluster, own: &str, finishes: bool) -> Result<Fingerprint, Status> {
     let own = (!own.is_empty()).then(|| ClusterAuthority::from_pem(own, Path::new("the authority")));
     let own = own.transpose().map_err(|error| Status::invalid_argument(format!("quorate: {error}")))?;
     let current = cluster.directory().trust().rotation.clone();
-    if let Some(rotation) = current.as_ref().filter(|it| own.is_none() && is_sound(cluster, it)) {
-        return Ok(rotation.authority.clone());
+    if own.is_none() && !finishes && current.as_ref().is_some_and(|it| is_sound(cluster, it)) {
+        return Err(refuse(
+            "a replacement is unfinished: `quorate authority bundle` prints its certificate; complete it with \
+             --finish, or use --now if its key may have leaked",
+        ));
     }
     let next = own.map_or_else(ClusterAuthority::generate, Ok).map_err(refuse)?;
     let authority = next.fingerprint();
@@ -242,7 +246,7 @@ pub async fn rotate(
     issuer(cluster)?;
     check_level(cluster).await?;
     let authority = match request.begin {
-        true => begin(cluster, &request.authority).await?,
+        true => begin(cluster, &request.authority, request.finish).await?,
         false => {
             let current = cluster.directory().trust().rotation.clone();
             current

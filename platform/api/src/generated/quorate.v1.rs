@@ -158,7 +158,7 @@ pub struct ApplicationRevokeResponse {}
 pub struct ApplicationRotateRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// False adds a second credential, unless there is one. True revokes the older one.
+    /// False adds a second credential, and fails if there is one. True revokes the older one.
     #[prost(bool, tag = "2")]
     pub finish: bool,
 }
@@ -578,7 +578,7 @@ pub struct AuthorityStatusResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthorityRotateRequest {
-    /// Begins a rotation, unless one is in progress.
+    /// Begins a rotation with a new key. Only with `finish` or `authority` does it supersede one in progress.
     #[prost(bool, tag = "1")]
     pub begin: bool,
     /// Lets the members sign with the new authority, and then distrust the old one.
@@ -3858,7 +3858,7 @@ pub mod keyspaces_server {
         async fn keyspace_move(&self, request: Request<KeyspaceMoveRequest>) -> RpcResult<KeyspaceMoveResponse>;
         type KeyspaceLoadStream: ResponseStream<KeyspaceLoadResponse>;
         /// Fills the keyspace that is called, also the default one, from a snapshot of etcd or Quorate. It must never have been
-        /// written, and seems empty until the end. What was loaded is discarded if the call fails, or somebody writes.
+        /// written, and refuses clients until the end, also after an interruption. What a failed call has loaded is discarded.
         /// Needs the role `root` of the keyspace, if it has users.
         async fn keyspace_load(&self, request: Request<Streaming<KeyspaceLoadRequest>>) -> RpcResult<Self::KeyspaceLoadStream>;
         /// The members that can have replicas of keyspaces.

@@ -14,6 +14,7 @@ use crate::auth::Auth;
 use crate::checksum::Checksum;
 use crate::index::{Index, MemoryIndex};
 use crate::load::{Load, Loaded};
+use crate::maintenance::Alarm;
 use crate::outcome::Outcome;
 use crate::record::{Record, Revision};
 use crate::state::compact::Compaction;
@@ -48,13 +49,15 @@ impl Loading {
 }
 
 impl<S: Storage> State<S> {
-    pub(super) fn load(&mut self, load: &Load) -> Result<Outcome, Error> {
-        let is_unwritten = !self.meta.has_revisions()
+    pub(super) fn is_unwritten(&self) -> bool {
+        !self.meta.has_revisions()
             && (self.meta.compact_revision < 0 || self.meta.first_revision > EMPTY)
             && self.leases.is_empty()
-            && (*self.meta.auth == Auth::default()
-                || self.is_initialized() && self.meta.auth.has_only_root());
-        if !is_unwritten {
+            && (*self.meta.auth == Auth::default() || self.is_initialized() && self.meta.auth.has_only_root())
+    }
+
+    pub(super) fn load(&mut self, load: &Load) -> Result<Outcome, Error> {
+        if !self.is_unwritten() {
             return Err(Error::NotEmpty);
         }
         match load {
@@ -123,6 +126,7 @@ impl<S: Storage> State<S> {
         self.removed_through = compact_revision;
         self.meta.auth = self.auth_after_load(&loaded.auth).into();
         self.compaction = Compaction::pending(&self.meta);
+        self.maintain(|maintenance| maintenance.alarms.remove(&Alarm::LOADING));
         Ok(())
     }
 

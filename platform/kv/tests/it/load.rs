@@ -57,6 +57,21 @@ fn load(store: &mut Store, all: &[(Revision, Record)], left: usize) {
 }
 
 #[test]
+fn the_alarm_of_a_load_ends_with_it_and_cannot_come_back() {
+    let (_, all, loaded) = source();
+    let raise = || Command::Alarm(AlarmChange { alarm: Alarm::LOADING, raise: true, automatic: false });
+    let mut store = Store::new();
+    store.apply(raise()).outcome.expect("an empty store");
+    load(&mut store, &all, 1);
+    assert_eq!(store.apply(finish(&loaded)).outcome, Err(Error::LoadInterrupted));
+    assert!(store.state.meta().has_alarm(Alarm::LOADING));
+    load(&mut store, &all, 0);
+    store.apply(finish(&loaded)).outcome.expect("the end");
+    assert_eq!(store.apply(raise()).outcome, Err(Error::NotEmpty));
+    assert_eq!(store.state.meta().maintenance, None);
+}
+
+#[test]
 fn a_loaded_store_is_its_source() {
     let (source, all, loaded) = source();
     let mut store = Store::new();

@@ -288,7 +288,8 @@ impl Rotate {
         let saved =
             desk.insist(testbed, &format!("backup {} --only app/{name}", folder(testbed, "backups")), NEVER)?;
         let run = record_run(desk, &saved, &name, &name)?;
-        let rotated = desk.insist(testbed, &format!("app rotate {name}"), NEVER)?;
+        desk.insist(testbed, &format!("app rotate {name}"), "a rotation is unfinished")?;
+        let rotated = desk.insist(testbed, &format!("app env {name}"), NEVER)?;
         Ok(Box::new(Rotate { name, run, variables: [created, rotated], old }))
     }
 

@@ -3,10 +3,14 @@
 use std::path::Path;
 
 use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
+use quorate_api::metadata::AWAIT_LOAD;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::{TIMEOUT, raw, wait_until};
+use quorate_api::proto::quorate::KeyspaceCreateRequest;
+use quorate_harness::{Cluster, TIMEOUT, raw, run_async, wait_until};
 
 use crate::common::{free_ports, ok, program, refused, start};
+
+const CLOSED: &str = "closed until its restore or load has finished";
 
 /// Fills a keyspace with history, deletions, a compaction, a lease, and a user. The data takes several
 /// megabytes, so that loading a snapshot of it needs several `Load` commands.
@@ -87,7 +91,7 @@ async fn a_snapshot_becomes_a_keyspace() {
     assert!(shown.contains(&format!("\"revision\":{revision}")), "{shown}");
 }
 
-/// A failed load of a snapshot leaves the keyspace empty. The keyspace then accepts writes, or another load.
+/// A failed load of a snapshot leaves the keyspace closed. It then accepts another load.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_loaded_leaves_nothing() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -112,11 +116,88 @@ async fn what_cannot_be_loaded_leaves_nothing() {
     try_load("t", &file, "database space exceeded");
     try_load("nobody", &file, "keyspace not found");
     let in_t = |words: &[&str]| load(&[words, &["--keyspace", "t"]].concat(), &endpoint);
-    assert_eq!(in_t(&["get", "", "--prefix", "--keys-only"]), "", "nothing is left of it");
+    assert!(refused(&["get", "k/0001", "--keyspace", "t", "--endpoints", &endpoint], 1).contains(CLOSED));
     load(&["keyspace", "set", "t", "--quota", "100000000"], &endpoint);
     load(&["keyspace", "load", "t", file.to_str().expect("text")], &endpoint);
     let first = TxnOp::get("k/0001", None);
     let txn = Txn::new().when([Compare::version("k/0001", CompareOp::Greater, 0)]).and_then([first]);
     assert!(cluster.client(0).await.txn(txn).await.expect("a read").succeeded());
     assert!(in_t(&["get", "k/0001"]).len() > 700);
+}
+
+fn run(cluster: &Cluster, line: &str) -> String {
+    cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT)
+}
+
+#[track_caller]
+fn assert_refused(cluster: &Cluster, line: &str, why: &str) {
+    let output = cluster.run(&[0], &Vec::from_iter(line.split(' ')));
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains(why), "{line}: {output:?}");
+}
+
+/// Starts a cluster that has saved and then deleted the keyspace `t`. Returns the folder of the backup.
+fn with_backup() -> (Cluster, String) {
+    let cluster = start(1);
+    let folder = cluster.home().join("backups").display().to_string();
+    let backup = format!("backup {folder}");
+    for line in ["keyspace create t", "put config saved --keyspace=t", &backup, "keyspace delete t"] {
+        run(&cluster, line);
+    }
+    (cluster, folder)
+}
+
+#[test]
+fn no_client_finds_a_keyspace_empty_that_is_created_for_a_load() {
+    let (cluster, folder) = with_backup();
+    let get = |name| cluster.raw(0).with_keyspace(name).call(raw::range("config", ""));
+    run_async(async {
+        let request = KeyspaceCreateRequest { name: "u".into(), ..Default::default() };
+        cluster.raw(0).with(AWAIT_LOAD, "true").call(request).await.expect("created");
+        assert!(get("u").await.expect_err("no load has begun").message().contains(CLOSED));
+    });
+    std::thread::scope(|scope| {
+        let restore = scope.spawn(|| run(&cluster, &format!("restore {folder} --only keyspace/t")));
+        run_async(async {
+            while !restore.is_finished() {
+                assert!(!get("t").await.is_ok_and(|answer| answer.kvs.is_empty()), "the key is absent");
+            }
+        });
+    });
+    assert_eq!(run(&cluster, "get config --keyspace=t"), "config\nsaved\n");
+}
+
+#[test]
+fn an_unfinished_keyspace_stays_closed_until_it_is_restored_or_given_up() {
+    let (mut cluster, folder) = with_backup();
+    let bad = cluster.home().join("bad.db").display().to_string();
+    std::fs::write(&bad, "no snapshot").expect("written");
+    assert_refused(&cluster, &format!("keyspace create t --snapshot {bad}"), "awaits");
+    assert_refused(&cluster, &format!("keyspace load default {bad}"), "quorate: ");
+    cluster.kill(0);
+    cluster.restart(0);
+    let save = format!("snapshot save {bad}.saved");
+    for keyspace in ["t", "default"] {
+        run(&cluster, &format!("alarm list --keyspace={keyspace}"));
+        for line in [
+            "get config",
+            "get config --consistency=s",
+            "put config defaults",
+            "lease grant 60",
+            "role add early",
+            "alarm disarm",
+            &save,
+        ] {
+            assert_refused(&cluster, &format!("{line} --keyspace={keyspace}"), CLOSED);
+        }
+    }
+    assert_refused(&cluster, &format!("backup {folder}-meanwhile"), "keyspace t");
+    let status = || String::from_utf8_lossy(&cluster.run(&[0], &["status"]).stderr).into_owned();
+    wait_until!(status().contains("an import ends: keyspace default, keyspace t"), TIMEOUT, "{}", status());
+
+    run(&cluster, "alarm disarm --reopen");
+    run(&cluster, "put config new");
+    run(&cluster, &format!("restore {folder} --only keyspace/t"));
+    assert_eq!(run(&cluster, "get config --keyspace=t"), "config\nsaved\n");
+    run(&cluster, "put config new --keyspace=t");
 }

@@ -57,7 +57,7 @@ impl Resources for Keyspaces {
                     .await
             }
             None => Caller::member(&default_keyspace(cluster)?)
-                .create_keyspace(name, settings, false)
+                .create_keyspace(name, settings, false, false)
                 .await
                 .map(drop),
         }

@@ -77,7 +77,7 @@ pub struct KeyspaceReplica {
     /// that can be read without a lock.
     is_closing: AtomicBool,
     pub(crate) is_trashed: AtomicBool,
-    has_moved: tokio::sync::watch::Sender<bool>,
+    read_refusal: tokio::sync::watch::Sender<Option<quorate_api::ApiError>>,
     /// Wakes the task that expires leases, which sleeps while there are none.
     leases_due: Notify,
     /// Clients that wait for their commands to be applied.
@@ -129,7 +129,7 @@ impl KeyspaceReplica {
                 Arc::clone(state.auth()),
             ),
             is_closing: state.closes_keyspaces().into(),
-            has_moved: tokio::sync::watch::Sender::new(moved::has_moved(state.meta())),
+            read_refusal: tokio::sync::watch::Sender::new(moved::refusal(state.meta())),
             state: RwLock::new(state),
             is_trashed: false.into(),
             leases_due: Notify::new(),

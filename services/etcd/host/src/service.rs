@@ -30,7 +30,7 @@ use crate::edge::{PortKind, metrics};
 use crate::keyspace::authenticator::AdminToken;
 use crate::keyspace::routes::{Keyspaces, RemoteKeyspace};
 use crate::keyspace::shared::{AdminService, Shared};
-use crate::keyspace::{KeyspaceReplica, corruption};
+use crate::keyspace::{KeyspaceReplica, corruption, moved};
 use crate::metrics::Metrics;
 use quorate_etcd_memory::{KeyspaceMemory, MemberMemory};
 use quorate_jwt::{Jwt, KeyError};
@@ -239,7 +239,7 @@ impl Service for EtcdService {
             refusals.groups.extend(keyspace.maintenance().alarms.keys().map(|alarm| match alarm.kind {
                 AlarmKind::NoSpace => (id, Cause::NoSpace),
                 AlarmKind::Corrupt if alarm.member == quorate_api::MOVED => (id, Cause::Moved),
-                AlarmKind::Corrupt if alarm.member == quorate_api::FOLLOWING => (id, Cause::Importing),
+                AlarmKind::Corrupt if moved::is_of_import(alarm) => (id, Cause::Importing),
                 AlarmKind::Corrupt => (id, Cause::Corrupt),
             }));
         }

@@ -25,6 +25,7 @@ pub const READ_ONLY_LEVEL: u32 = levels::READ_ONLY_ALARM;
 pub enum Refusal {
     NoSpace,
     Corrupt,
+    Loading,
 }
 
 /// The quota of a keyspace and its current use. All sizes are in bytes.
@@ -37,6 +38,8 @@ pub struct Quota {
     is_full: bool,
     /// True if an alarm `CORRUPT` refuses the writes of all callers.
     is_corrupt: bool,
+    /// True under [`Alarm::LOADING`].
+    is_loading: bool,
     /// The size of the largest request that was refused since the alarm `NOSPACE` was last cleared.
     refused: u64,
 }
@@ -48,11 +51,13 @@ pub fn has_alarm(meta: &Meta, kind: AlarmKind) -> bool {
 /// Returns true if writes are refused when they are applied. [`Quota::admit`] is not enough for that: a
 /// member that lags admits writes which follow the alarm in the log.
 pub fn is_read_only(meta: &Meta) -> bool {
-    meta.level >= READ_ONLY_LEVEL && has_alarm(meta, AlarmKind::Corrupt)
+    meta.level >= READ_ONLY_LEVEL && has_alarm(meta, AlarmKind::Corrupt) || meta.has_alarm(Alarm::LOADING)
 }
 
 fn is_closed_to_all(meta: &Meta) -> bool {
-    let closes = |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && *alarm != Alarm::FOLLOWING;
+    let closes = |alarm: &Alarm| {
+        alarm.kind == AlarmKind::Corrupt && ![Alarm::FOLLOWING, Alarm::LOADING].contains(alarm)
+    };
     meta.maintenance.as_ref().is_some_and(|all| all.alarms.keys().any(closes))
 }
 
@@ -64,14 +69,22 @@ pub fn is_forbidden(meta: &Meta, principal: &Principal, command: &Command) -> bo
     if !is_read_only(meta) {
         return false;
     }
-    let changes_copy = match command {
-        Command::Compact { .. } => false,
+    let changes_copy = changes_content(command) && !matches!(command, Command::Compact { .. });
+    is_closed_to_all(meta) && changes_data(command)
+        || meta.has_alarm(Alarm::FOLLOWING) && changes_copy && *principal != Principal::Node
+        || meta.has_alarm(Alarm::LOADING) && defeats_load(command)
+}
+
+/// Returns true if the command changes what a snapshot has: keys, leases or users.
+fn changes_content(command: &Command) -> bool {
+    match command {
         Command::Auth(change) => !change.is_for_all() && !matches!(**change, AuthChange::Application(_)),
         command => changes_data(command),
-    };
-    let is_target = meta.maintenance.as_ref().is_some_and(|all| all.alarms.contains_key(&Alarm::FOLLOWING));
-    is_closed_to_all(meta) && changes_data(command)
-        || is_target && changes_copy && *principal != Principal::Node
+    }
+}
+
+fn defeats_load(command: &Command) -> bool {
+    changes_content(command) && !matches!(command, Command::Load(_))
 }
 
 impl Quota {
@@ -81,6 +94,7 @@ impl Quota {
             self.refused = 0;
         }
         (self.is_full, self.is_corrupt) = (is_full, is_closed_to_all(meta));
+        self.is_loading = meta.has_alarm(Alarm::LOADING);
     }
 
     /// Checks that a command may be proposed. Returns the number of bytes that the command takes from the
@@ -91,6 +105,9 @@ impl Quota {
     pub fn admit(&mut self, command: &Command, proposed: u64) -> Result<u64, Refusal> {
         if self.is_corrupt && changes_data(command) {
             return Err(Refusal::Corrupt);
+        }
+        if self.is_loading && defeats_load(command) {
+            return Err(Refusal::Loading);
         }
         let bytes = growth(command);
         if bytes == 0 || !self.is_full && self.fits(proposed + bytes) {

@@ -7,7 +7,8 @@ use quorate_keyspace::{
     Config, Executor, Keyspace, LockWait, Output, Proposal, READ_ONLY_LEVEL, encode_work,
 };
 use quorate_kv::{
-    Alarm, AlarmChange, AlarmKind, Command, Error, KeyRange, MemoryStorage, Op, Put, Range, State, Txn,
+    Alarm, AlarmChange, AlarmKind, AuthChange, Command, Error, KeyRange, Load, MemoryStorage, Op, Put, Range,
+    State, Txn,
 };
 
 struct Replica {
@@ -78,6 +79,19 @@ fn writes_after_the_alarm_are_refused_but_older_logs_replay_as_they_did() {
         replica.set_alarm(false);
         assert_eq!(replica.execute(&Command::Put(put())), [None]);
     }
+}
+
+#[test]
+fn a_write_that_a_lagging_member_has_admitted_does_not_defeat_a_load() {
+    let mut replica = Replica::at_level(1);
+    let raise = AlarmChange { alarm: Alarm::LOADING, raise: true, automatic: false };
+    assert_eq!(replica.execute(&Command::Alarm(raise)), [None]);
+    let add_role = Command::Auth(AuthChange::RoleAdd { name: "r".into() }.into());
+    for command in [Command::Put(put()), Command::Compact { revision: 1 }, add_role] {
+        assert_eq!(replica.execute(&command), [Some(Error::Corrupt)], "{command:?}");
+    }
+    let load = Load::Records { after: Default::default(), records: Vec::new() };
+    assert_eq!(replica.execute(&Command::Load(Box::new(load))), [None]);
 }
 
 #[test]

@@ -335,6 +335,7 @@ fn done(
         text += &format!("Password: {password}\n");
         url = url.map(|url| url.replacen("://", &format!("://default:{password}@"), 1));
         json["password"] = password.into();
+        quorate_cli::output::make_private();
     }
     text.extend(url.as_ref().map(|url| format!("URL: {url}\n")));
     json["url"] = url.into();

@@ -2,7 +2,7 @@
 
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::grant::Access;
-use quorate_cli::output::with_commas;
+use quorate_cli::output::{make_private, with_commas};
 use quorate_cli::{Context, incomplete};
 use quorate_client::ClientError;
 use serde_json::{Value, json};
@@ -86,6 +86,7 @@ impl Create {
         );
         let mut json = in_json(&key);
         json["secret"] = secret.into();
+        make_private();
         context.output.show(&json, text)
     }
 }

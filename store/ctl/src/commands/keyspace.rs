@@ -5,6 +5,7 @@ pub(super) mod backup;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_api::metadata::AWAIT_LOAD;
 use quorate_api::proto::quorate as pb;
 use quorate_cli::{bytes, format_quota, parse_size};
 use quorate_client::ClientError;
@@ -14,6 +15,9 @@ use super::endpoint::targets;
 use super::names::{MemberArgument, Names, replicas};
 use super::output::with_commas;
 use super::{Context, Force, access, incomplete, load};
+
+const STAYS_CLOSED: &str = "a keyspace whose load has begun stays closed until a load succeeds, or `quorate alarm \
+                            disarm --reopen`";
 
 /// How often the command checks whether a keyspace has finished moving.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -129,15 +133,17 @@ async fn create(
     may_open: bool,
 ) -> Result<(), ClientError> {
     let file = snapshot.as_deref().map(load::open).transpose()?;
-    if file.is_some() && !request.keep_history {
-        load::check_level(&context.client).await?;
+    if file.is_some() {
+        load::check_level(&context.client, request.keep_history).await?;
     }
     let name = &request.name;
-    let mut created = context.client.write(&request).await?.keyspace;
+    let connection = context.client.connect().await?;
+    let connection = if file.is_some() { connection.with_flag(AWAIT_LOAD) } else { connection };
+    let mut created = context.client.write_on(&connection, &request).await?.keyspace;
     if let Some(file) = file {
         let loaded =
             load::file(&context.client.with_keyspace(name)?, file, request.keep_history, may_open).await;
-        let why = || format!("the keyspace {name} is there, and empty: see `quorate keyspace load`");
+        let why = || format!("the keyspace {name} awaits `quorate keyspace load`, or its deletion");
         loaded.map_err(|error| ClientError::Explained(Box::new(error), why()))?;
         created = Some(find(context, name).await?);
     }
@@ -156,10 +162,10 @@ impl Keyspaces {
             Action::Load { name, file, keep_history, accept_open_target } => {
                 let file = load::open(&file)?;
                 let client = client.with_keyspace(&name)?;
-                if !keep_history {
-                    load::check_level(&client).await?;
-                }
-                let revision = load::file(&client, file, keep_history, accept_open_target).await?;
+                load::check_level(&client, keep_history).await?;
+                let loaded = load::file(&client, file, keep_history, accept_open_target).await;
+                let revision =
+                    loaded.map_err(|error| ClientError::Explained(Box::new(error), STAYS_CLOSED.into()))?;
                 let text = format!("Keyspace {name} loaded, at revision {revision}\n");
                 context.output.show(&json!({ "name": name, "revision": revision }), text)
             }

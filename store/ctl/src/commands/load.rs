@@ -46,11 +46,11 @@ pub(super) fn open(path: &Path) -> Result<Snapshot, ClientError> {
     Ok(Snapshot { file, path: path.to_owned() })
 }
 
-/// Fails unless every member skips revisions when it loads a snapshot. Any of them may get the call, and a
-/// keyspace can be loaded only once.
-pub(super) async fn check_level(client: &Client) -> Result<(), ClientError> {
+/// Waits until a new cluster has its level. Fails if revisions are to be skipped, unless every member does
+/// that when it loads a snapshot. Any of them may get the call, and a keyspace can be loaded only once.
+pub(super) async fn check_level(client: &Client, keep_history: bool) -> Result<(), ClientError> {
     match level(client).await? {
-        levels::LINEAGE.. => Ok(()),
+        level if level >= levels::LINEAGE || keep_history => Ok(()),
         level => Err(too_low(level, "--keep-history")),
     }
 }
@@ -74,8 +74,8 @@ pub(super) async fn level(client: &Client) -> Result<u32, ClientError> {
 /// Returns the refusal of a load below level 8. `flags` are those that would allow it.
 pub(super) fn too_low(level: u32, flags: &str) -> ClientError {
     ClientError::Input(format!(
-        "a cluster at level {level} could use revisions twice: raise it to {} (see `quorate upgrade`), or \
-         accept that with {flags}",
+        "a cluster at level {level} could use revisions twice, and serves a keyspace before it is loaded: \
+         raise it to {} (see `quorate upgrade`), or accept that with {flags}",
         levels::LINEAGE
     ))
 }

@@ -6,7 +6,7 @@ use quorate_api::metadata::SKIP_REVISIONS;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::proto::etcdserverpb::downgrade_request::DowngradeAction;
-use quorate_api::{FOLLOWING, MOVED, levels};
+use quorate_api::{FOLLOWING, LOADING, MOVED, levels};
 use quorate_client::{Client, ClientError};
 use serde_json::json;
 
@@ -50,8 +50,8 @@ enum AlarmCommand {
 
 #[derive(Debug, Clone, clap::Args)]
 struct Disarm {
-    /// Also open what `follow` has closed. It lacks what the clients have written to the other cluster since,
-    /// and skips revisions as after a restore
+    /// Also open what `follow` or an unfinished load has closed. It lacks what the clients have written to
+    /// the other cluster since, or the snapshot, and skips revisions as after a restore
     #[arg(long)]
     reopen: bool,
     /// Skip no revisions. If the other cluster has taken writes since, revisions and fencing tokens are used
@@ -67,7 +67,14 @@ impl Disarm {
     async fn clear(&self, client: &Client, alarm: pb::AlarmMember) -> Result<pb::AlarmResponse, ClientError> {
         let pb::AlarmMember { member_id, alarm } = alarm;
         let request = pb::AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm };
-        if ![MOVED, FOLLOWING].contains(&member_id) {
+        if member_id == LOADING && !self.reopen {
+            return Err(ClientError::Input(
+                "the keyspace is closed until its restore or load has finished: repeat that, or open it empty \
+                 with --reopen"
+                    .into(),
+            ));
+        }
+        if ![MOVED, FOLLOWING, LOADING].contains(&member_id) {
             let client = if self.force { client.forced() } else { client.clone() };
             return client.write(&request).await;
         }

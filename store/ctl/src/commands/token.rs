@@ -7,7 +7,7 @@ use quorate_client::ClientError;
 use serde_json::json;
 
 use super::authority::explain_level;
-use super::output::with_commas;
+use super::output::{make_private, with_commas};
 use super::{Context, explain_release};
 
 /// Print the command with which another machine joins this cluster, or list and revoke such tokens
@@ -60,6 +60,7 @@ async fn create(context: &Context, ttl_seconds: u64) -> Result<(), ClientError> 
         context.client.write(&pb::JoinTokenCreateRequest { ttl_seconds }).await?;
     let line = format!("echo {token} | quorate join --data-dir DIR --address HOST");
     let json = json!({ "token": token, "id": id, "ttl_seconds": ttl_seconds, "command": line });
+    make_private();
     context.output.show(&json, line + "\n")
 }
 

@@ -69,6 +69,7 @@ impl Init {
             eprintln!(
                 "Within an hour, run this on each other machine. The token gives full control of the cluster."
             );
+            quorate_ctl::make_private();
             writeln!(std::io::stdout(), "echo {token} | quorate join --data-dir DIR --address HOST")?;
         }
         Ok(())

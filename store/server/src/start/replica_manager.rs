@@ -321,8 +321,10 @@ impl ReplicaManager {
         let opened = match (found, origin) {
             (Some(opened), _) => opened,
             (None, Origin::Founding(members)) => {
-                let revision = self.directory.lineage().first_revision(id);
-                let meta = Meta::founding([], members.to_bytes()).beginning_at(revision);
+                let lineage = self.directory.lineage();
+                let meta = Meta::founding([], members.to_bytes())
+                    .beginning_at(lineage.first_revision(id))
+                    .awaiting_load(lineage.is_created_for_load(id));
                 data_dir::create_state(&node.config, id, GroupKind::of(name), Some(meta))?
             }
             (None, _) => data_dir::create_state(&node.config, id, GroupKind::of(name), None)?,

@@ -140,7 +140,7 @@ fn a_snapshot_is_loaded_with_less_protection_only_on_request() {
     {
         assert_fails(&run(target, &format!("keyspace create copy --snapshot={file}")), why);
         assert_fails(&run(target, &format!("keyspace load copy {file}")), why);
-        assert_eq!(ok(target, "get k --keyspace=copy"), "");
+        assert_fails(&run(target, "get k --keyspace=copy"), "closed until its restore or load");
         ok(target, &format!("keyspace load copy {file} --accept-open-target"));
     }
     ok(&closed, &format!("keyspace create alike --snapshot={plain}"));

@@ -1,5 +1,8 @@
 //! Tests what `quorate events` and the log say about changes, and what they must not say.
 
+use std::fs::{File, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
 use serde_json::json;
 
 use super::application::{App, command};
@@ -97,5 +100,23 @@ mod long {
             assert!(items(&after["events"]).starts_with(items(&before["events"])), "{before}\n{after}");
             assert!(!machine.log().contains("Q1.") && !after.to_string().contains("Q1."));
         }
+    }
+}
+
+#[test]
+fn a_file_that_gets_a_secret_becomes_private() {
+    let [machine] = cluster("");
+    for (line, mode) in [
+        ("app create shop --cache-memory 0", 0o600),
+        ("token", 0o600),
+        ("files key create reports --read reports", 0o600),
+        ("cache create sessions --port 6379 --memory 8MB", 0o600),
+        ("authority bundle", 0o644),
+    ] {
+        let file = File::create(machine.path("output")).expect("a file");
+        file.set_permissions(Permissions::from_mode(0o644)).expect("a mode");
+        let output = machine.command(line).stdout(file.try_clone().expect("a copy")).output().expect(line);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(file.metadata().expect("a mode").permissions().mode() & 0o777, mode, "{line}");
     }
 }

@@ -128,7 +128,8 @@ fn both_secrets_work_until_a_rotation_is_finished() {
     let mut watch = watch(&old);
     let new = App::parse(&machine.ok("app rotate shop"));
     assert!(new.login != old.login && new.secret != old.secret);
-    assert_eq!(App::parse(&machine.ok("app rotate shop")), new, "a repeated command makes no third secret");
+    assert_fails(machine.run("app rotate shop"), "a rotation is unfinished");
+    assert_eq!(App::parse(&machine.ok("app env shop")), new);
     for (kind, session) in KINDS.into_iter().zip(&mut sessions) {
         assert_eq!(session.write("old"), Ok(()), "{kind:?}");
         assert_eq!(old.write(kind, "old").and(new.write(kind, "new")), Ok(()));

@@ -83,6 +83,17 @@ fn token_ids(machine: &Machine) -> Vec<String> {
 }
 
 #[test]
+fn a_rotation_never_adopts_the_key_of_a_forgotten_one() {
+    let [machine] = cluster("");
+    let forgotten = machine.json("authority rotate")["next"].clone();
+    assert!(forgotten.as_str().is_some_and(|it| !it.is_empty()), "{forgotten}");
+    assert_fails(machine.run("authority rotate"), "a replacement is unfinished");
+    let before = machine.json("authority status")["authority"].clone();
+    let now = machine.json("authority rotate --now")["authority"].clone();
+    assert!(now != forgotten && now != before, "{now}");
+}
+
+#[test]
 fn tokens_are_listed_and_revoked() {
     let mut machines = cluster::<1>("");
     let of_init = token_of(&machines[0].process().output());
@@ -384,7 +395,10 @@ mod long {
         assert_eq!(fourth.read("tls/ca.pem"), machines[0].ok("authority bundle"));
         machines[2].serve();
         machines[2].await_ready();
-        machines[2].ok("authority rotate");
+        retry(|| {
+            let status = machines[2].json("authority status");
+            (status["awaited"] == json!([])).then_some(()).ok_or(status.to_string())
+        });
         fourth.await_voters(4);
 
         machines[1].kill();

@@ -30,7 +30,7 @@ use quorate_api::ApiError;
 use quorate_group::cluster::assessment::{self, State as GroupState};
 use quorate_kv::{KeyRange, Range};
 
-use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::{KeyspaceReplica, moved};
 
 #[derive(Clone, Copy)]
 enum Check {
@@ -134,11 +134,11 @@ async fn unhealthy(group: &KeyspaceReplica, uri: &Uri, is_local: bool) -> Option
     read.err().map(|error| format!("RANGE ERROR:{}", error.text()))
 }
 
-/// Returns the names of the alarms that are raised. `quorate follow` must reach its target through a load
-/// balancer, so its alarm does not count.
+/// Returns the names of the alarms that are raised. `quorate follow` and a restore must reach their target
+/// through a load balancer, so their alarms do not count.
 fn alarms(group: &KeyspaceReplica) -> Vec<&'static str> {
     let alarms = group.maintenance().alarms.into_keys();
-    alarms.filter(|alarm| *alarm != quorate_kv::Alarm::FOLLOWING).map(|alarm| alarm.kind.name()).collect()
+    alarms.filter(|alarm| !moved::is_of_import(alarm)).map(|alarm| alarm.kind.name()).collect()
 }
 
 async fn read(group: &KeyspaceReplica, is_local: bool) -> Result<(), ApiError> {

@@ -54,6 +54,7 @@ pub(super) fn recheck(
     let group = Arc::clone(group);
     move || {
         service.resume(admission.clone()).check(Need::Root)?;
+        group.check_not_moved(true)?;
         (passes_login || !group.authenticator.is_enabled()).then_some(()).ok_or(ApiError::NeedsAdminToken)
     }
 }

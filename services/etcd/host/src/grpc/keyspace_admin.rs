@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_api::ApiError;
+use quorate_api::metadata::AWAIT_LOAD;
 use quorate_api::proto::quorate as pb;
 use quorate_group::cluster::placement;
 use quorate_kv::{
-    Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Member, NodeSettings,
-    Placement,
+    Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, LineageChange, Member,
+    NodeSettings, Placement,
 };
 use quorate_protocol::NodeId;
 use quorate_wire::{PeerRequest, PeerResponse};
@@ -106,6 +107,7 @@ impl Caller<'_> {
         name: String,
         settings: GroupSettings,
         keeps_history: bool,
+        awaits_load: bool,
     ) -> Result<pb::Keyspace, Status> {
         let write_quorum = self.as_node().replica.view.write_quorum();
         let wanted = self.wanted_replicas(&settings);
@@ -122,7 +124,12 @@ impl Caller<'_> {
             room.map_err(|refusal| Status::resource_exhausted(format!("quorate: {refusal}")))?;
         }
         self.set_first_revision(&name, keeps_history).await?;
-        let change = DirectoryChange::Create { name: name.clone(), settings, write_quorum, replicas };
+        let change = if awaits_load && self.has_level_8().await? {
+            let name = name.clone();
+            DirectoryChange::Lineage(LineageChange::CreateForLoad { name, settings, write_quorum, replicas })
+        } else {
+            DirectoryChange::Create { name: name.clone(), settings, write_quorum, replicas }
+        };
         self.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
         let created = self.new_keyspace(&name).await?;
         let keyspace = self.wait_for_leader(created).await?;
@@ -232,8 +239,10 @@ impl pb::keyspaces_server::Keyspaces for Service {
         &self,
         request: Request<pb::KeyspaceCreateRequest>,
     ) -> Result<Response<pb::KeyspaceCreateResponse>, Status> {
+        let awaits_load = request.metadata().contains_key(AWAIT_LOAD);
         let (caller, pb::KeyspaceCreateRequest { name, settings, keep_history }) = self.admit(request)?;
-        let keyspace = caller.create_keyspace(name, self::settings(settings)?, keep_history).await?;
+        let keyspace =
+            caller.create_keyspace(name, self::settings(settings)?, keep_history, awaits_load).await?;
         Ok(Response::new(pb::KeyspaceCreateResponse { keyspace: Some(keyspace) }))
     }
 

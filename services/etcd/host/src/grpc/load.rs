@@ -4,6 +4,8 @@
 //! The parts of a snapshot file refer to each other, so the whole file is received first. Then a thread reads
 //! the file and proposes its content one piece at a time, because other keyspaces share the log and must not
 //! wait for the whole load.
+//!
+//! The keyspace has the alarm [`Alarm::LOADING`] until a load has finished, also after one has failed.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -16,7 +18,7 @@ use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use quorate_admin::agreed_time_us;
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_kv::{Command, Load, Principal, ROOT, Revision, Secret, levels};
+use quorate_kv::{Alarm, AlarmChange, Command, Load, Principal, ROOT, Revision, Secret, levels};
 use quorate_snapshot::{Continuation, SnapshotError};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Sender};
@@ -141,6 +143,7 @@ impl Loading {
                  and create it with --keep-history",
             ));
         }
+        self.group.node.runtime.block_on(self.close())?;
         let file = self.receive(parts)?;
         let mut refused = None;
         let target = (!self.may_open).then(|| self.group.protection());
@@ -164,6 +167,19 @@ impl Loading {
                     .map_or_else(|| Status::invalid_argument(format!("quorate: {error}")), Status::from))
             }
         }
+    }
+
+    /// Closes the keyspace to clients. The target of `quorate follow` is closed, and must still answer it.
+    async fn close(&self) -> Result<(), ApiError> {
+        let member = Caller::member(&self.group);
+        if !self.group.is_following() && member.has_level_8().await? {
+            let change = AlarmChange { alarm: Alarm::LOADING, raise: true, automatic: false };
+            self.group
+                .propose_by(&self.principal, &Command::Alarm(change), member.deadline())
+                .await?
+                .outcome?;
+        }
+        Ok(())
     }
 
     /// Receives the snapshot into an unnamed file, which disappears when it is closed.

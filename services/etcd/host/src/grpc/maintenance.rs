@@ -127,6 +127,9 @@ impl Caller<'_> {
     /// Fails if the keyspace would serve wrong data without the alarm. `etcdctl alarm disarm` clears all.
     async fn check_disarm(&mut self, alarm: Alarm) -> Result<(), Status> {
         self.confirm_read().await?;
+        if alarm == Alarm::LOADING {
+            return Err(ApiError::KeyspaceLoading.into());
+        }
         if moved::is_of_move(&alarm) {
             return Err(Status::failed_precondition(HAS_MOVED));
         }
@@ -145,14 +148,14 @@ impl Caller<'_> {
         Ok(())
     }
 
-    /// Fails if a member of an earlier release may exist. The caller may know more than this member.
-    async fn check_level_8(&self) -> Result<(), ApiError> {
+    /// Returns false if a member of an earlier release may exist. The caller may know more than this member.
+    pub(super) async fn has_level_8(&self) -> Result<bool, ApiError> {
         let group = self.as_node();
         let has_level = || group.node.level.get() >= levels::LINEAGE;
         if !has_level() {
             group.default_keyspace().unwrap_or(group).confirm_read_by(self.deadline()).await?;
         }
-        has_level().then_some(()).ok_or(ApiError::NeedsLevel8)
+        Ok(has_level())
     }
 
     /// Raises or clears an alarm. Returns the alarm, or an empty list when asked to clear an inactive alarm.
@@ -208,8 +211,8 @@ impl pb::maintenance_server::Maintenance for Service {
                 if action == AlarmAction::Deactivate && kind == AlarmKind::Corrupt && !is_forced {
                     caller.check_disarm(alarm).await?;
                 }
-                if skips || alarm == Alarm::FOLLOWING && action == AlarmAction::Activate {
-                    caller.check_level_8().await?;
+                if skips || moved::is_of_import(&alarm) && action == AlarmAction::Activate {
+                    caller.has_level_8().await?.then_some(()).ok_or(ApiError::NeedsLevel8)?;
                 }
                 if skips && action == AlarmAction::Deactivate {
                     caller.skip_revisions_under(alarm).await?;

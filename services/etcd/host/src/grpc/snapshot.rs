@@ -47,6 +47,9 @@ pub fn begin(
         if group.replica.is_diverged() {
             return drop(messages.try_send(Err(ApiError::Corrupt.into())));
         }
+        if let Err(error) = group.check_not_moved(true) {
+            return drop(messages.try_send(Err(error.into())));
+        }
         let permit = tokio::select! {
             permit = SENDING.acquire() => permit,
             () = messages.closed() => return,

@@ -204,7 +204,8 @@ async fn serve_requests(
                     let _ = ender.send(ApiError::RightsChanged.status());
                     return;
                 }
-                if let Err(error) = group.check_not_moved(client.is_forced) {
+                // An open stream outlasts a load, whose end cancels the watchers that it concerns.
+                if let Err(error @ ApiError::Corrupt) = group.check_not_moved(client.is_forced) {
                     let _ = ender.send(error.status());
                     return;
                 }

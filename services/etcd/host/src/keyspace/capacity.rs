@@ -74,6 +74,7 @@ impl Capacity {
         self.change(|quota| quota.admit(command, proposed)).map_err(|refusal| match refusal {
             Refusal::NoSpace => ApiError::NoSpace,
             Refusal::Corrupt => ApiError::Corrupt,
+            Refusal::Loading => ApiError::KeyspaceLoading,
         })
     }
 }

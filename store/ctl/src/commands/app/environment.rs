@@ -55,6 +55,7 @@ impl Environment {
             Format::Json => format!("{}\n", Value::from_iter(variables)),
             Format::Secret => secret(name, variables.chain(authority.map(|pem| ("ca.pem".into(), pem)))),
         };
+        output::make_private();
         output::print(text.as_bytes())
     }
 }

@@ -1,10 +1,11 @@
-//! Keyspaces in backups. A keyspace's file is a snapshot in etcd's format. A restore creates the keyspace,
-//! loads the snapshot, and then gives the keyspace its settings.
+//! Keyspaces in backups. A keyspace's file is a snapshot in etcd's format. A restore creates the keyspace
+//! closed, loads the snapshot, which opens it, and then gives the keyspace its settings.
 
 use std::io::Read;
 
 use bytes::Bytes;
 use quorate_api::levels;
+use quorate_api::metadata::AWAIT_LOAD;
 use quorate_api::proto::etcdserverpb::{MemberListRequest, StatusRequest};
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::saved_group::Kind as Saved;
@@ -137,8 +138,8 @@ fn restore(task: &Task<'_>, saved: pb::KeyspaceSettings, first: &pb::KeyspaceRes
         port: if task.name == task.group.name { task.port(saved.port)? } else { 0 },
         ..saved
     };
-    // During the load the keyspace has no port, so that clients cannot write to it early. It also gets a
-    // temporary quota, so that even the snapshot of a full keyspace fits.
+    // During the load the keyspace has no port, because a cluster below level 8 cannot close it. It also gets
+    // a temporary quota, so that even the snapshot of a full keyspace fits.
     let quota_bytes = task.entry.bytes.saturating_mul(4).saturating_add(BASE_QUOTA_BYTES);
     let loading = pb::KeyspaceSettings { port: 0, quota_bytes, ..saved };
     let found = task.existing.iter().find_map(|group| match group.kind {
@@ -147,11 +148,12 @@ fn restore(task: &Task<'_>, saved: pb::KeyspaceSettings, first: &pb::KeyspaceRes
     });
     match found {
         None => {
-            _ = task.session.call(&pb::KeyspaceCreateRequest {
+            let request = pb::KeyspaceCreateRequest {
                 name: task.name.into(),
                 settings: Some(loading),
                 keep_history: first.keep_history,
-            })?
+            };
+            task.session.retry(|it| task.session.wait(it, it.with_flag(AWAIT_LOAD).call(&request)))?;
         }
         Some(settings) if settings == loading => {}
         Some(settings) if settings == wanted => return load(),
