@@ -64,6 +64,11 @@ impl Etcd {
 
     /// Starts a single member whose data is restored from `snapshot`, if that is given.
     pub fn start_restored(binary: &Path, snapshot: Option<&Path>) -> Etcd {
+        Etcd::start_with(binary, snapshot, &[])
+    }
+
+    /// Like [`start_restored`](Self::start_restored), with flags that override the usual ones.
+    pub fn start_with(binary: &Path, snapshot: Option<&Path>, flags: &[&str]) -> Etcd {
         let home = tempfile::Builder::new().prefix("quorate-etcd-").tempdir().expect("directory");
         let port = ports::free_pairs(1);
         let url = |port: u16| format!("http://127.0.0.1:{port}");
@@ -80,7 +85,7 @@ impl Etcd {
         let mut command = cluster::bare(binary);
         command.args(&founding);
         command.args(["--listen-client-urls", &url(port), "--advertise-client-urls", &url(port)]);
-        command.args(["--listen-peer-urls", &url(port + 1)]);
+        command.args(["--listen-peer-urls", &url(port + 1)]).args(flags);
         let mut process = Process::start(&mut command);
         process.says("ready to serve client requests");
         let version = version(binary).expect("looked at before");

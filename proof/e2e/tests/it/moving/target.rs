@@ -190,6 +190,38 @@ fn the_operator_can_confirm_that_etcd_has_stopped_or_give_the_move_up() {
     }
 }
 
+/// The address in `--from` stands for a tunnel, whose end says nothing about the member.
+#[test]
+fn the_end_of_an_etcd_behind_a_tunnel_must_be_confirmed() {
+    let Some(binary) = etcd::find().into_iter().next() else { return };
+    let elsewhere = format!("--advertise-client-urls=http://127.0.0.1:{}", crate::common::free_ports(1));
+    let old = Etcd::start_with(&binary, None, &[&elsewhere]);
+    let new = start(1);
+    let [from, to] = [old.endpoint(), new.endpoint(0)];
+    ok(&at(&from, "put k v"));
+    let mut moving = Process::start(quorate().args(switch(&from, &to)));
+    moving.says("confirm their end");
+    drop(old);
+    assert_refused(&at(&to, "put k early"), "corrupt cluster");
+    ok(&at(&to, "alarm disarm --reopen --keep-history"));
+    moving.ends_with(0, &["moved at revision"]);
+    assert!(!moving.said().contains("has stopped"), "{}", moving.said());
+}
+
+#[test]
+fn a_change_of_users_while_etcd_waits_for_its_stop_fails_the_move() {
+    let Some(binary) = etcd::find().into_iter().next() else { return };
+    let old = Etcd::start(&binary);
+    let new = start(1);
+    let [from, to] = [old.endpoint(), new.endpoint(0)];
+    ok(&at(&from, "put k v"));
+    let mut moving = Process::start(quorate().args(switch(&from, &to)));
+    moving.says("Stop etcd now");
+    ok(&at(&from, "role add late"));
+    moving.ends_with(1, &["users or roles have changed", "do not open the target"]);
+    assert_refused(&at(&to, "put k early"), "corrupt cluster");
+}
+
 #[test]
 fn an_etcd_with_a_silent_member_is_not_closed() {
     let Some(binary) = etcd::find().into_iter().next() else { return };

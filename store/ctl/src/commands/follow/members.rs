@@ -5,6 +5,7 @@
 //!
 //! Silence proves nothing: a member may be paused, or cut off from this command alone. A member has stopped
 //! when it refuses connections, and has ended the streams that it had. It serves those for some seconds more.
+//! A refusal counts only at the member's own URL. Another address may be a tunnel, which can end alone.
 
 use std::time::Duration;
 
@@ -18,31 +19,34 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Stream = Responses<pb::LeaseKeepAliveResponse>;
 
-/// Returns an endpoint of each member of an etcd, and none for Quorate.
+pub(super) struct Member {
+    pub endpoint: Endpoint,
+    /// True if the member advertises that endpoint.
+    pub is_direct: bool,
+}
+
+/// Returns the members of an etcd, and none for Quorate.
 ///
 /// # Errors
 /// Fails if a member does not answer, because its end could not be observed.
-pub(super) async fn find(source: &Client) -> Result<Vec<Endpoint>, ClientError> {
+pub(super) async fn find(source: &Client) -> Result<Vec<Member>, ClientError> {
     if !fence::is_etcd(source).await? {
         return Ok(Vec::new());
     }
     let list = source.read(&pb::MemberListRequest { linearizable: true }).await?;
     let cluster = list.header.map_or(0, |header| header.cluster_id);
-    join_all(list.members.iter().map(|member| endpoint_of(source, cluster, member)))
-        .await
-        .into_iter()
-        .collect()
+    join_all(list.members.iter().map(|member| reach(source, cluster, member))).await.into_iter().collect()
 }
 
-async fn endpoint_of(source: &Client, cluster: u64, member: &pb::Member) -> Result<Endpoint, ClientError> {
-    let mut endpoints: Vec<Endpoint> =
-        member.client_ur_ls.iter().filter_map(|url| url.parse().ok()).collect();
-    endpoints.extend_from_slice(source.endpoints());
-    for endpoint in endpoints {
-        let Ok(connection) = source.open(&endpoint).await else { continue };
+async fn reach(source: &Client, cluster: u64, member: &pb::Member) -> Result<Member, ClientError> {
+    let own = member.client_ur_ls.iter().filter_map(|url| url.parse().ok());
+    let own = own.map(|endpoint| Member { endpoint, is_direct: true });
+    let given = source.endpoints().iter().cloned().map(|endpoint| Member { endpoint, is_direct: false });
+    for candidate in Vec::from_iter(own.chain(given)) {
+        let Ok(connection) = source.open(&candidate.endpoint).await else { continue };
         let header = connection.call(&pb::StatusRequest {}).await.ok().and_then(|status| status.header);
         if header.is_some_and(|header| (header.cluster_id, header.member_id) == (cluster, member.id)) {
-            return Ok(endpoint);
+            return Ok(candidate);
         }
     }
     Err(ClientError::Input(format!(
@@ -53,7 +57,8 @@ async fn endpoint_of(source: &Client, cluster: u64, member: &pb::Member) -> Resu
 }
 
 /// Says `request`, and returns once no member runs.
-pub(super) async fn until_stopped(source: &Client, members: &[Endpoint], request: &str) {
+pub(super) async fn until_stopped(source: &Client, members: &[Member], request: &str) {
+    let members = Vec::from_iter(members.iter().map(|member| member.endpoint.clone()));
     loop {
         let streams = join_all(members.iter().map(|member| open_stream(source, member))).await;
         say(request);

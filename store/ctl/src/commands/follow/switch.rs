@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_api::{FOLLOWING, MOVED};
-use quorate_client::{Client, ClientError, Endpoint};
+use quorate_client::{Client, ClientError};
 
 use super::compaction::is_compacted;
 use super::copy::Copier;
@@ -21,7 +21,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Handover {
     last: i64,
     /// The members of an etcd source.
-    members: Vec<Endpoint>,
+    members: Vec<members::Member>,
 }
 
 /// Undoes a switch that has begun. Returns a message for the operator, which says whether the source takes
@@ -60,6 +60,13 @@ pub(super) async fn switch(
     source.start_over();
     leases.check_ttls().await?;
     let members = members::find(source).await?;
+    if !following.is_target_closed && !is_observable(&members) {
+        return Err(ClientError::Input(
+            "the members of the source cannot be reached at their own URLs, so their end could not be seen: run this \
+             where they can; the clients are still at the source"
+                .into(),
+        ));
+    }
     users::check(source, target).await?;
     following.moving.set(Move::Closing);
     let moved = async {
@@ -99,7 +106,18 @@ pub(super) async fn hand_over(following: &Following, handover: &Handover) -> Res
         await_end_of_etcd(following, handover).await?;
         if following.is_target_closed { alarm::restore(target, FOLLOWING, false).await } else { Ok(()) }
     };
-    if let Err(error) = opened.await {
+    let opened = tokio::select! {
+        opened = opened => opened,
+        difference = users::until_different(source, target), if !handover.members.is_empty() => {
+            let rest = format!(
+                "do not open the target. The source stays closed until: quorate alarm disarm --reopen --keep-history \
+                 --endpoints {}",
+                arguments(source, "--keyspace")
+            );
+            return Err(ClientError::Explained(Box::new(difference), rest));
+        }
+    };
+    if let Err(error) = opened {
         let mut rest = "the source stays closed, and the same command completes the move".to_owned();
         if following.is_target_closed {
             rest += &format!(". If the source has stopped, the target has everything: {}", opening(target));
@@ -115,21 +133,21 @@ async fn await_end_of_etcd(following: &Following, handover: &Handover) -> Result
     if handover.members.is_empty() {
         return Ok(());
     }
-    let members = Vec::from_iter(handover.members.iter().map(ToString::to_string)).join(", ");
-    let mut request = format!(
-        "everything is copied, and etcd refuses writes. Stop etcd now, and keep its data: it still answers reads \
-         and renews leases. Waiting until these members refuse connections: {members}"
-    );
-    if *is_target_closed {
-        request += &format!("\n  If their machines are off, so that they cannot: {}", opening(target));
-    }
+    let request = request_to_stop(following, handover);
+    let stopped = async {
+        if is_observable(&handover.members) {
+            return members::until_stopped(source, &handover.members, &request).await;
+        }
+        say(&request);
+        std::future::pending().await
+    };
     let opened_by_hand = async {
         while !matches!(alarm::is_raised(target, FOLLOWING).await, Ok(false)) {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
     tokio::select! {
-        () = members::until_stopped(source, &handover.members, &request) => {}
+        () = stopped => {}
         () = opened_by_hand, if *is_target_closed => {
             // Without --keep-history, the target has skipped revisions.
             if is_compacted(target, handover.last).await? {
@@ -140,6 +158,29 @@ async fn await_end_of_etcd(following: &Following, handover: &Handover) -> Result
     }
     // Opening a closed target renews its leases.
     if *is_target_closed { Ok(()) } else { alarm::retry(target, || leases.renew_all()).await }
+}
+
+fn is_observable(members: &[members::Member]) -> bool {
+    members.iter().all(|member| member.is_direct)
+}
+
+fn request_to_stop(following: &Following, handover: &Handover) -> String {
+    let members = Vec::from_iter(handover.members.iter().map(|it| it.endpoint.to_string())).join(", ");
+    let opening = opening(&following.target);
+    let next = match (is_observable(&handover.members), following.is_target_closed) {
+        (true, false) => format!("Waiting until these members refuse connections: {members}"),
+        (true, true) => format!(
+            "Waiting until these members refuse connections: {members}\n  If their machines are off, so that they \
+             cannot: {opening}"
+        ),
+        (false, _) => {
+            format!("Their own URLs cannot be reached from here, so confirm their end: {opening}")
+        }
+    };
+    format!(
+        "everything is copied, and etcd refuses writes. Stop etcd now, on all members, and keep its data: it still \
+         answers reads, renews leases, and takes changes of users. {next}"
+    )
 }
 
 fn report_move(source: &Client, target: &Client, Handover { last, members }: &Handover) {

@@ -8,7 +8,7 @@ use quorate_api::proto::authpb::permission::Type;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError};
 
-use super::ZERO;
+use super::{RETRY_INTERVAL, ZERO};
 
 /// This role allows everything, and a cluster of `quorate init` keeps this user. So neither is compared.
 const ROOT: &str = "root";
@@ -36,6 +36,16 @@ pub(super) async fn check(source: &Client, target: &Client) -> Result<(), Client
         Some(Fact::User { name, .. }) => Err(changed(&format!("the user {name} differs"))),
         Some(Fact::Role(role) | Fact::Permission { role, .. }) => {
             Err(changed(&format!("the role {role} differs")))
+        }
+    }
+}
+
+/// Returns once the users differ. Other errors are expected while the source is being stopped.
+pub(super) async fn until_different(source: &Client, target: &Client) -> ClientError {
+    loop {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        if let Err(difference @ ClientError::Input(_)) = check(source, target).await {
+            return difference;
         }
     }
 }
