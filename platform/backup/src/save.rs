@@ -9,6 +9,7 @@ use std::time::Duration;
 use quorate_api::proto::etcdserverpb::StatusRequest;
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::group_health::State;
+use quorate_api::proto::quorate::saved_group::Kind as Saved;
 use quorate_cli::{bytes, now_ms};
 use quorate_client::ClientError;
 
@@ -73,11 +74,7 @@ pub fn run(session: &Session, path: &Path, only: &[String]) -> Result<()> {
     for entry in unlisted {
         session.warn(&entry.failure);
         let group = session.group(entry.group.as_ref())?;
-        incomplete.push(if group.name.is_empty() {
-            format!("the {}s", group.noun())
-        } else {
-            group.to_string()
-        });
+        incomplete.push(if group.name == "*" { format!("the {}s", group.noun()) } else { group.to_string() });
         manifest.entries.push(entry);
     }
     run.pool.finish()?;
@@ -93,26 +90,22 @@ pub fn run(session: &Session, path: &Path, only: &[String]) -> Result<()> {
 
 /// Returns a manifest with all that the run is to save.
 fn plan(session: &Session, only: &[String]) -> Result<pb::BackupManifest> {
+    // This call names the cause if the cluster cannot be saved.
+    session.plan()?;
+    let earlier = saved_applications(session)?;
     let pb::BackupPlanResponse { settings, groups, pins } = session.plan()?;
     let entry = |group| pb::BackupEntry { group: Some(group), ..Default::default() };
     let mut entries = Vec::from_iter(groups.into_iter().map(entry));
     for kind in &session.kinds {
         entries.extend(kind.list(session)?);
     }
-    let applications = match session.call(&pb::ApplicationSaveRequest {}) {
-        // A cluster below level 7 has no applications. The error alone does not prove that: a gateway's 404
-        // looks the same.
-        Err(error)
-            if (error.is_unimplemented() || error.says("once all members run release"))
-                && session.call(&StatusRequest {})?.level < APPLICATIONS_LEVEL =>
-        {
-            Vec::new()
-        }
-        saved => saved?.applications,
-    };
-    let (reserved, applications): (Vec<_>, Vec<_>) =
-        applications.into_iter().partition(|it| it.secrets.is_empty());
-    leave_out_parts(session, &reserved, &mut entries)?;
+    let mut applications = saved_applications(session)?;
+    // A restore may have ended while the groups were listed.
+    let reserved = earlier.iter().chain(&applications).filter(|it| it.secrets.is_empty());
+    for name in BTreeSet::from_iter(reserved.map(|it| select::application_name(it).to_owned())) {
+        applications.retain(|it| select::application_name(it) != name);
+        leave_out(session, &name, &mut entries)?;
+    }
     let format = if only.is_empty() { FORMAT } else { PARTIAL_FORMAT };
     let mut manifest = pb::BackupManifest {
         format,
@@ -133,19 +126,35 @@ fn plan(session: &Session, only: &[String]) -> Result<pb::BackupManifest> {
     Ok(manifest)
 }
 
-/// An application without logins is being restored, and has only some of its parts. A run with these would
-/// displace the runs that have all, so it counts as incomplete.
-fn leave_out_parts(
-    session: &Session,
-    reserved: &[pb::SavedApplication],
-    entries: &mut [pb::BackupEntry],
-) -> Result<()> {
+fn saved_applications(session: &Session) -> Result<Vec<pb::SavedApplication>> {
+    match session.call(&pb::ApplicationSaveRequest {}) {
+        // A cluster below level 7 has no applications. The error alone does not prove that: a gateway's 404
+        // looks the same.
+        Err(error)
+            if (error.is_unimplemented() || error.says("once all members run release"))
+                && session.call(&StatusRequest {})?.level < APPLICATIONS_LEVEL =>
+        {
+            Ok(Vec::new())
+        }
+        saved => Ok(saved?.applications),
+    }
+}
+
+/// Marks the parts of an application that is being restored as failed, and its keyspace even if that is not
+/// back yet. A run with only some parts must not displace the runs that have all.
+fn leave_out(session: &Session, application: &str, entries: &mut Vec<pb::BackupEntry>) -> Result<()> {
+    let is_keyspace =
+        |group: &pb::SavedGroup| group.name == application && matches!(group.kind, Some(Saved::Keyspace(_)));
+    if !entries.iter().filter_map(|entry| entry.group.as_ref()).any(is_keyspace) {
+        let group =
+            pb::SavedGroup { name: application.into(), kind: Some(Saved::Keyspace(Default::default())) };
+        entries.push(pb::BackupEntry { group: Some(group), ..Default::default() });
+    }
     for entry in entries {
         let group = session.group(entry.group.as_ref())?;
-        let mut names = reserved.iter().map(select::application_name);
-        if let Some(name) = names.find(|name| group.kind.is_owned_by(name, group.name)) {
+        if group.kind.is_owned_by(application, group.name) {
             entry.failure =
-                format!("{group} is left out until the restore of the application {name} has ended");
+                format!("{group} is left out until the restore of the application {application} has ended");
         }
     }
     Ok(())

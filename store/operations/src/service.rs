@@ -198,8 +198,8 @@ impl Service for Operations {
 
     fn metrics(&self) -> Vec<Family> {
         let directory = self.cluster.directory();
-        // Several clusters can share a job of Prometheus, and one's backup must not hide that another has none.
-        let labels = vec![("cluster_identity", format!("{:x}", directory.lineage().cluster))];
+        // Clusters can share a job of Prometheus, and one's backup must not hide that another has none.
+        let labels = vec![("cluster_identity", format!("{:016x}", directory.lineage().cluster))];
         let backup_seconds = directory.administration().last_backup_ms / 1000;
         let backup = Family {
             name: "quorate_last_backup_timestamp_seconds",

@@ -114,7 +114,7 @@ impl Disk {
         });
     }
 
-    /// Waits for the deletions so far. Returns true if no piece of `file` among them can return after a crash.
+    /// Waits for the deletions so far. Returns true if no deleted piece of `file` can return after a crash.
     pub async fn sync_deletions(self: &Arc<Self>, file: FileId) -> bool {
         let disk = self.clone();
         let sync = move |folder| {

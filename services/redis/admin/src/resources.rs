@@ -53,6 +53,7 @@ impl Resources for Caches {
             let options = CacheOptions { shards, is_proxy: shards > 0, memcached_port: 0 };
             let spec = CacheSpec { settings, options, ..CacheSpec::default() };
             propose(cluster, creation(cluster, &request.name, spec).await?).await?;
+            crate::caches::service(cluster)?.announce_creation(find().ok_or_else(not_found)?.id).await;
         }
         let entry @ DirectoryEntry { id, .. } = find().ok_or_else(not_found)?;
         let mut spec = cluster.directory().cache_spec(&entry);
