@@ -35,8 +35,9 @@ impl Source {
         let is_hidden = !(is_proxy(address) && headers.contains_key("x-forwarded-for"))
             && ["x-forwarded-for", "forwarded", "x-real-ip"].iter().any(|it| headers.contains_key(*it));
         let hops = || items(headers, "x-forwarded-proto").map(|scheme| scheme.eq_ignore_ascii_case("https"));
-        let is_tls =
-            hops().reduce(|all, hop| all && hop).filter(|_| is_proxy(address)).unwrap_or(connection.is_tls);
+        // Any peer may say that a hop lacked TLS, but only a trusted proxy that all had it.
+        let forwarded = hops().reduce(|all, hop| all && hop);
+        let is_tls = forwarded.filter(|is_tls| !is_tls || is_proxy(address)).unwrap_or(connection.is_tls);
         // Each proxy appends its peer's address, so read backwards up to the first untrusted address. Any
         // entries before that one are only claims of the client.
         let mut named = items(headers, "x-forwarded-for");
@@ -98,6 +99,13 @@ mod tests {
             let said = headers(&[(name, "192.0.2.1")]);
             assert_eq!(Source::new(connection, &said, &["10.0.0.0/8".parse().unwrap()]).is_hidden, is_hidden);
         }
+    }
+
+    #[test]
+    fn the_tls_of_an_unlisted_proxy_does_not_stand_for_that_of_its_client() {
+        let connection = Connection { peer: "10.0.0.1".parse().ok(), is_tls: true };
+        let is_tls = |scheme| Source::new(connection, &headers(&[("x-forwarded-proto", scheme)]), &[]).is_tls;
+        assert_eq!(["http", "https"].map(is_tls), [false, true]);
     }
 
     #[test]
