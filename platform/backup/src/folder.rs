@@ -56,6 +56,18 @@ pub fn is_dated_after(run: &str, ms: u64) -> bool {
     *run > *run_name(ms)
 }
 
+/// Returns the earliest time from `from_ms` on whose name follows `run`.
+fn first_ms_after(run: &str, from_ms: u64) -> u64 {
+    /// The end of the year 9999.
+    const LAST_MS: u64 = 253_402_300_799_999;
+    let mut candidates = from_ms..LAST_MS;
+    while !candidates.is_empty() {
+        let middle = candidates.start.midpoint(candidates.end);
+        if *run_name(middle) > *run { candidates.end = middle } else { candidates.start = middle + 1 }
+    }
+    candidates.start
+}
+
 fn is_run_name(name: &str) -> bool {
     name.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(RUN_PATTERN.bytes())
 }
@@ -190,8 +202,10 @@ impl Folder {
         }
     }
 
-    /// Creates the folder of an unfinished run, under a name that no other run has. Returns the name.
-    pub fn begin_run(&self, mut ms: u64) -> Result<String> {
+    /// Creates the folder of an unfinished run, under a name that no other run has. Returns the name. It
+    /// follows those of all finished runs even if a clock was wrong, since the last one counts as the newest.
+    pub fn begin_run(&self, now_ms: u64) -> Result<String> {
+        let mut ms = self.runs()?.last().map_or(now_ms, |newest| first_ms_after(newest, now_ms));
         while !self.claim(&run_name(ms))? {
             ms += 1;
         }

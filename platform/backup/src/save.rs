@@ -52,11 +52,9 @@ pub fn run(session: &Session, path: &Path, only: &[String]) -> Result<()> {
     let groups = Vec::from_iter(listed.into_iter().filter_map(|entry| entry.group));
     let folder = Folder::create(session, path)?;
     let name = folder.begin_run(begun_ms)?;
-    if let Some(future) =
-        folder.runs()?.pop().filter(|newest| is_dated_after(newest, begun_ms + CLOCK_SLACK_MS))
-    {
+    if is_dated_after(&name, begun_ms + CLOCK_SLACK_MS) {
         session.warn(format_args!(
-            "run {future} is dated after this one, and stays `latest`: check the clock, or remove that run"
+            "an earlier run is dated in the future, so this one is {name}: check the clocks"
         ));
     }
     let dir = folder.unfinished_dir(&name);

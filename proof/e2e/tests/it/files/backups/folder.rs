@@ -133,7 +133,8 @@ fn nothing_that_is_there_is_overwritten() {
 
     let future = folder.join("runs/29990101T000000.000Z");
     fs::create_dir(&future).expect("a folder");
-    assert!(said(&cluster.run(&[0], &["backup", dir])).contains("is dated after this one"));
+    assert!(said(&cluster.run(&[0], &["backup", dir])).contains("dated in the future"));
+    assert!(folder.join("runs/29990101T000000.001Z").exists(), "the new run is the latest");
 
     let shared = cluster.home().join("shared");
     fs::create_dir_all(shared.join("other")).expect("a folder");
