@@ -153,6 +153,22 @@ fn a_snapshot_is_loaded_with_less_protection_only_on_request() {
 }
 
 #[test]
+fn follow_copies_nothing_for_a_user_whom_the_source_has_deleted() {
+    let [old, new] = [0, 1].map(|_| Cluster::start(setup(1).flag("--bcrypt-cost=4")));
+    let ok = |cluster: &Cluster, line: &str| cluster.ok(0, &words(&format!("{line} {ROOT}")));
+    for line in ["user add root:word", "user add ann:word", "put k public", "auth enable"] {
+        old.ok(0, &words(line));
+    }
+    let line = format!("follow --from {} --to {} {ROOT}", old.endpoint(0), new.endpoint(0));
+    let mut follow = Process::start(quorate().args(words(&line)));
+    follow.says("has caught up");
+    ok(&old, "user delete ann");
+    ok(&old, "put k secret");
+    follow.ends_with(1, &["users or roles have changed"]);
+    assert_eq!(ok(&new, "get k --consistency=any"), "k\npublic\n");
+}
+
+#[test]
 fn follow_ends_when_its_source_becomes_more_protected_than_its_target() {
     let [old, new] = [0, 1].map(|_| Cluster::start(setup(1).flag("--bcrypt-cost=4")));
     let ok = |cluster: &Cluster, line: &str| cluster.ok(0, &words(&format!("{line} {ROOT}")));

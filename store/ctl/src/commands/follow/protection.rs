@@ -7,8 +7,8 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError};
 use tokio::sync::mpsc::Sender;
 
-use super::Changes;
 use super::change::Change;
+use super::{Changes, users};
 
 /// Who may use a cluster or keyspace.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,7 +65,12 @@ pub(super) async fn guard(
         while unchecked.recv_many(&mut batch, limit).await > 0 {
             // No source needs more than an application's.
             if batch[0].is_ok() && compare(Access::Application, admitted, false).is_err() {
-                compare(access(&source).await?, admitted, false)?;
+                let required = access(&source).await?;
+                compare(required, admitted, false)?;
+                // The target's copy of the users may have a right that the source has withdrawn.
+                if required == Access::OwnUsers && admitted == Access::OwnUsers {
+                    users::check_revisions(&source, &target).await?;
+                }
             }
             for change in batch.drain(..) {
                 _ = checked.send(change).await;
