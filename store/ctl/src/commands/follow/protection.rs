@@ -64,7 +64,7 @@ pub(super) async fn guard(
         let mut batch = Vec::new();
         while unchecked.recv_many(&mut batch, limit).await > 0 {
             // No source needs more than an application's.
-            if batch[0].is_ok() && compare(Access::Application, admitted, false).is_err() {
+            if batch[0].is_ok() && admitted != Access::Application {
                 let required = access(&source).await?;
                 compare(required, admitted, false)?;
                 // The target's copy of the users may have a right that the source has withdrawn.
