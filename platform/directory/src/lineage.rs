@@ -13,6 +13,7 @@
 //! | is the default keyspace of `snapshot restore` | a command, before any client is served | a majority | refused without a bump |
 //! | is created under a name that may have been in use | [`LineageChange::NextRevision`] | a majority | [`revision_after_loss`] |
 //! | returns from the trash after a successor | a command, before it has its name back | a majority | the same |
+//! | is reopened after a move | a command, before its alarm is cleared | a majority | the same |
 //! | is rebuilt from one replica | that replica, before the others copy it | a majority | the same |
 //! | is on a member with `--force-new-cluster` | that member, before it starts | that member | the same |
 //!

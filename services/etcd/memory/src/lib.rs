@@ -10,6 +10,7 @@
 //! | events that wait for watch streams | history is not read; streams that are not read are ended |
 //!
 //! [`Window`] and [`WriteLimit`] limit how much of the shared log the writes of one keyspace can take.
+//! [`reply`] writes the replies to HTTP/2 calls, and charges them until they are written.
 #![forbid(unsafe_code)]
 
 mod messages;
